@@ -77,11 +77,11 @@ func newHTTPClient(config map[string]string) (*http.Client, error) {
 	if err != nil || timeout <= 0 {
 		return nil, fmt.Errorf("timeout %q must be a positive duration, such as %s", config["timeout"], defaultTimeout)
 	}
-	secure, err := tlsconfig.Files{CA: config["ca_cert"]}.Client(config["tls_server_name"])
+	tlsConfig, err := tlsconfig.Files{CA: config["ca_cert"]}.Client(config["tls_server_name"])
 	if err != nil {
 		return nil, fmt.Errorf("ca_cert: %w", err)
 	}
-	transport := &http.Transport{TLSClientConfig: secure, Proxy: http.ProxyFromEnvironment, IdleConnTimeout: time.Minute}
+	transport := &http.Transport{TLSClientConfig: tlsConfig, Proxy: http.ProxyFromEnvironment, IdleConnTimeout: time.Minute}
 	return &http.Client{Transport: transport, Timeout: timeout}, nil
 }
 

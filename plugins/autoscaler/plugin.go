@@ -21,9 +21,9 @@ const pluginName = "gangd-autoscaler"
 var errNoGuard = errors.New("guard_socket is required, because a node could otherwise be removed before it has uploaded its files: " +
 	`set guard_socket = "PATH", and nomad_address = "unix://PATH" in the config of each target block`)
 
-// recoverable rewords two phrases in error messages. On either of them, Autoscaler 0.5.0 stops every policy for ten
-// seconds and drops the actions in progress (see isUnrecoverableError in its policy manager).
-var recoverable = strings.NewReplacer("connection refused", "connection was refused", "EOF", "end of stream")
+// fatalPhraseRewriter rewords two phrases in error messages. If an error contains either one, Autoscaler 0.5.0 stops
+// every policy for ten seconds, and drops the actions in progress (see isUnrecoverableError in its policy manager).
+var fatalPhraseRewriter = strings.NewReplacer("connection refused", "connection was refused", "EOF", "end of stream")
 
 // apmPlugin implements the Autoscaler's APM interface. It never caches or guesses a node count: an error leaves a
 // pool unchanged, whereas a wrong count removes nodes.
@@ -53,7 +53,7 @@ func (p *apmPlugin) SetConfig(config map[string]string) error {
 		return fmt.Errorf("guard_socket: %w", err)
 	}
 	if old := p.proxy.Swap(proxy); old != nil {
-		_ = old.Close() // nothing is buffered
+		_ = old.Close() // nothing is buffered, so a failed close loses nothing
 	}
 	if old := p.agents.Swap(a); old != nil {
 		old.http.CloseIdleConnections()
@@ -63,9 +63,9 @@ func (p *apmPlugin) SetConfig(config map[string]string) error {
 
 // Query returns the node count that gangd currently wants in the named pool. It ignores the time range.
 func (p *apmPlugin) Query(pool string, _ sdk.TimeRange) (sdk.TimestampedMetrics, error) {
-	count, err := p.wanted(strings.TrimSpace(pool))
+	count, err := p.wantedNodes(strings.TrimSpace(pool))
 	if err != nil {
-		return nil, errors.New(recoverable.Replace(err.Error()))
+		return nil, errors.New(fatalPhraseRewriter.Replace(err.Error()))
 	}
 	return sdk.TimestampedMetrics{{Timestamp: time.Now(), Value: float64(count)}}, nil
 }
@@ -78,7 +78,7 @@ func (p *apmPlugin) QueryMultiple(pool string, r sdk.TimeRange) ([]sdk.Timestamp
 	return []sdk.TimestampedMetrics{series}, nil
 }
 
-func (p *apmPlugin) wanted(name string) (int, error) {
+func (p *apmPlugin) wantedNodes(name string) (int, error) {
 	a := p.agents.Load()
 	if a == nil {
 		return 0, errors.New("the plugin is not configured")

@@ -71,7 +71,7 @@ func decodeConfig(encoded plugin.Config) (config, error) {
 }
 
 func (c config) validate() error {
-	if err := c.gpu(nil).Validate(); err != nil {
+	if err := c.gpuConfig(nil).Validate(); err != nil {
 		return err
 	}
 	if c.Grouping != groupingGPU && c.Grouping != groupingModel && c.Grouping != groupingShared {
@@ -114,8 +114,8 @@ func checkConsul(address string) error {
 	return err
 }
 
-// gpu returns the settings that select the NVML implementation.
-func (c config) gpu(log hclog.Logger) gpu.Config {
+// gpuConfig returns the settings that select the NVML implementation.
+func (c config) gpuConfig(log hclog.Logger) gpu.Config {
 	return gpu.Config{
 		NVML: c.NVML,
 		Mock: gpu.Mock{Node: c.MockNode, GPUs: c.MockGPUs, IslandGPUs: c.MockIslandGPUs, FaultFile: c.FaultFile},

@@ -18,36 +18,36 @@ func groupOf(g gpu.GPU, grouping string) (vendor, kind, name string) {
 	return "gangd", "gpu", g.UUID
 }
 
-// groups converts the inventory to Nomad's device groups, in the order of the GPUs.
-func groups(inventory gpu.Inventory, grouping string) []plugin.DeviceGroup {
-	all := []plugin.DeviceGroup{}
+// deviceGroups converts the inventory to Nomad's device groups, in the order of the GPUs.
+func deviceGroups(inventory gpu.Inventory, grouping string) []plugin.DeviceGroup {
+	result := []plugin.DeviceGroup{}
 	for _, s := range inventory.GPUs {
 		vendor, kind, name := groupOf(s.GPU, grouping)
-		i := slices.IndexFunc(all, func(g plugin.DeviceGroup) bool { return g.Vendor == vendor && g.Name == name })
+		i := slices.IndexFunc(result, func(g plugin.DeviceGroup) bool { return g.Vendor == vendor && g.Name == name })
 		if i < 0 {
-			i = len(all)
-			all = append(all, plugin.DeviceGroup{
+			i = len(result)
+			result = append(result, plugin.DeviceGroup{
 				Vendor: vendor, Type: kind, Name: name,
 				Attributes: attributes(s.GPU, inventory.DriverVersion, grouping),
 			})
 		}
 		if grouping == groupingShared {
-			describeMember(all[i].Attributes, s.GPU)
+			addGPUAttributes(result[i].Attributes, s.GPU)
 		}
-		all[i].Devices = append(all[i].Devices, plugin.Device{
+		result[i].Devices = append(result[i].Devices, plugin.Device{
 			ID: s.GPU.UUID, Healthy: s.Healthy, HealthDescription: s.Reason, PCIBusID: s.GPU.PCIBusID,
 		})
 	}
-	return all
+	return result
 }
 
-// describeMember adds a GPU's topology to the attributes of a shared group, since Nomad has no attributes for
+// addGPUAttributes adds a GPU's topology to the attributes of a shared group, because Nomad has no attributes for
 // individual devices. A new leader reads the topology from there.
-func describeMember(group map[string]plugin.Attribute, g gpu.GPU) {
+func addGPUAttributes(group map[string]plugin.Attribute, g gpu.GPU) {
 	group[taskconfig.SharedAttribute] = plugin.BoolAttribute(true)
-	own := attributes(g, "", groupingGPU)
+	gpuAttributes := attributes(g, "", groupingGPU)
 	for _, name := range []string{"index", "nvlink_island", "numa_node"} {
-		if value, known := own[name]; known {
+		if value, known := gpuAttributes[name]; known {
 			group[g.UUID+"."+name] = value
 		}
 	}
@@ -84,7 +84,7 @@ func reserve(v view, ids []string, grouping string) (plugin.Reservation, error) 
 	for _, id := range ids {
 		i := slices.IndexFunc(v.inventory.GPUs, func(s gpu.Status) bool { return s.GPU.UUID == id })
 		if i < 0 {
-			return plugin.Reservation{}, fmt.Errorf("reserving GPU %s: this node has no such GPU; it has %s", id, names(v.inventory))
+			return plugin.Reservation{}, fmt.Errorf("reserving GPU %s: this node has no such GPU; it has %s", id, joinUUIDs(v.inventory))
 		}
 		s := v.inventory.GPUs[i]
 		if !s.Healthy {
@@ -128,7 +128,7 @@ func deviceNodes(gpus []gpu.GPU) []plugin.DeviceNode {
 	return nodes
 }
 
-func names(inventory gpu.Inventory) string {
+func joinUUIDs(inventory gpu.Inventory) string {
 	if len(inventory.GPUs) == 0 {
 		return "none that NVML could read"
 	}

@@ -42,7 +42,7 @@ func (in inspector) inspect(pid int, uuid string) (gpu.Origin, string) {
 		origin = gpu.OriginUnknown
 	}
 	for range maxAncestors {
-		command, _ := in.read(pid, "cmdline") // empty on errors, like environ
+		command, _ := in.read(pid, "cmdline") // on an error the command is empty, and matches nothing
 		environ, err := in.read(pid, "environ")
 		has := func(variable string) bool { return strings.Contains("\x00"+environ, "\x00"+variable+"=") }
 		if strings.HasPrefix(command, keeperCommand) || has(lane.EnvDir) || has(reservationVariable(uuid)) {

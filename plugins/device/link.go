@@ -11,27 +11,27 @@ import (
 )
 
 // linkReporter passes the newest inventory to the goroutine that sends it to gangd.
-type linkReporter struct{ newest chan []*linkpb.Gpu }
+type linkReporter struct{ inventories chan []*linkpb.Gpu }
 
 func newLinkReporter(ctx context.Context, c config, log hclog.Logger) reporter {
-	r := linkReporter{newest: make(chan []*linkpb.Gpu, 1)}
+	r := linkReporter{inventories: make(chan []*linkpb.Gpu, 1)}
 	resolvers := []link.Resolver{link.Static(c.GangdAddresses)}
 	if c.ConsulAddress != "" {
 		resolvers = append(resolvers, link.ConsulCatalog(c.ConsulAddress, c.ConsulToken))
 	}
 	resolver := link.Chain(resolvers...)
 	cfg := link.ClientConfig{Resolver: resolver, Credentials: c.credentials(), Log: log.Named("link")}
-	go func() { _ = link.RunDevice(ctx, cfg, r.newest) }() // returns when ctx ends
+	go func() { _ = link.RunDevice(ctx, cfg, r.inventories) }() // returns when ctx ends
 	return r
 }
 
 // Report queues an inventory, replacing any that has not been sent yet. It must be called from only one goroutine.
 func (r linkReporter) Report(inventory gpu.Inventory) {
 	select {
-	case <-r.newest:
+	case <-r.inventories:
 	default:
 	}
-	r.newest <- linkGPUs(inventory)
+	r.inventories <- linkGPUs(inventory)
 }
 
 func linkGPUs(inventory gpu.Inventory) []*linkpb.Gpu {

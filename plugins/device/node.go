@@ -14,7 +14,8 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 )
 
-// The backoff between attempts to open NVML. Opening fails, for example, while a node boots and its driver is not loaded yet.
+// These are the first and the longest delay between attempts to open NVML. Opening fails, for example, while a node
+// boots and its driver is not loaded yet.
 const (
 	reopenFirst = time.Second
 	reopenMax   = time.Minute
@@ -22,9 +23,9 @@ const (
 
 // view is a snapshot of the node's GPUs.
 type view struct {
-	// known is true once the first attempt to list the GPUs has finished, even if NVML could not be opened and no GPU
-	// can be offered.
-	known     bool
+	// scanned is true once the first attempt to list the GPUs has finished, even if NVML could not be opened and no
+	// GPU can be offered.
+	scanned   bool
 	inventory gpu.Inventory
 	// library is nil while NVML is not open.
 	library *gpu.Library
@@ -69,8 +70,8 @@ func (n *node) run(ctx context.Context) {
 		}
 		pause := delays.NextBackOff()
 		n.log.Error("no GPUs available; retrying NVML", "retry_in", pause.String(), "error", err)
-		if v, _ := n.latest(); !v.known {
-			n.publish(view{known: true})
+		if v, _ := n.latest(); !v.scanned {
+			n.publish(view{scanned: true})
 		}
 		if retry.Sleep(ctx, pause) != nil {
 			return
@@ -91,7 +92,7 @@ func (n *node) watch(ctx context.Context) error {
 		Changed: func(inventory gpu.Inventory) {
 			inventory = toValidUTF8(inventory)
 			n.reporter.Report(inventory)
-			n.publish(view{known: true, inventory: inventory, library: library})
+			n.publish(view{scanned: true, inventory: inventory, library: library})
 		},
 	})
 	if err != nil {
@@ -105,15 +106,15 @@ func (n *node) watch(ctx context.Context) error {
 // toValidUTF8 replaces invalid UTF-8 in the strings that come from the driver or the system. Otherwise the GPU could
 // be reported to neither Nomad nor gangd. IDs need no change, because they have fixed formats.
 func toValidUTF8(inventory gpu.Inventory) gpu.Inventory {
-	text := func(s string) string { return strings.ToValidUTF8(s, "?") }
-	inventory.DriverVersion = text(inventory.DriverVersion)
+	sanitize := func(s string) string { return strings.ToValidUTF8(s, "?") }
+	inventory.DriverVersion = sanitize(inventory.DriverVersion)
 	inventory.GPUs = slices.Clone(inventory.GPUs)
 	for i := range inventory.GPUs {
 		s := &inventory.GPUs[i]
-		s.Reason = text(s.Reason)
-		s.GPU.Name = text(s.GPU.Name)
-		s.GPU.Model = text(s.GPU.Model)
-		s.Foreign.Reason = text(s.Foreign.Reason)
+		s.Reason = sanitize(s.Reason)
+		s.GPU.Name = sanitize(s.GPU.Name)
+		s.GPU.Model = sanitize(s.GPU.Model)
+		s.Foreign.Reason = sanitize(s.Foreign.Reason)
 	}
 	return inventory
 }

@@ -69,7 +69,7 @@ func (p *devicePlugin) start() (*node, config, error) {
 		return nil, config{}, errors.New("plugin gangd-device was asked for its GPUs before it was configured")
 	}
 	if p.node == nil {
-		p.node = newNode(p.config.gpu(p.log), p.newReporter(p.lifetime, *p.config, p.log), p.log)
+		p.node = newNode(p.config.gpuConfig(p.log), p.newReporter(p.lifetime, *p.config, p.log), p.log)
 		go p.node.run(p.lifetime)
 	}
 	return p.node, *p.config, nil
@@ -83,8 +83,8 @@ func (p *devicePlugin) Fingerprint(ctx context.Context, report func([]plugin.Dev
 	}
 	for {
 		view, changed := n.latest()
-		if view.known {
-			report(groups(view.inventory, c.Grouping))
+		if view.scanned {
+			report(deviceGroups(view.inventory, c.Grouping))
 		}
 		select {
 		case <-ctx.Done():
@@ -109,8 +109,8 @@ func (p *devicePlugin) Reserve(ctx context.Context, ids []string) (plugin.Reserv
 	return reserve(view, ids, c.Grouping)
 }
 
-// Stats measures the GPUs, at most once per gpu.MeasureInterval. Nomad shows the previous report in between. A hung
-// GPU delays the measurements of the others once, by a second.
+// Stats measures the GPUs, at most once per gpu.MeasureInterval. In between, Nomad shows the previous report. When a
+// GPU first hangs, it delays one measurement of the other GPUs by a second.
 func (p *devicePlugin) Stats(ctx context.Context, interval time.Duration, report func([]plugin.DeviceGroupStats)) error {
 	n, c, err := p.start()
 	if err != nil {
@@ -124,7 +124,7 @@ func (p *devicePlugin) Stats(ctx context.Context, interval time.Duration, report
 		if view.library != nil {
 			opened = nil
 			measured := meter.Read(view.library, gpusOf(view.inventory))
-			report(stats(view.inventory, measured, c.Grouping, time.Now()))
+			report(groupStats(view.inventory, measured, c.Grouping, time.Now()))
 		}
 		select {
 		case <-ctx.Done():

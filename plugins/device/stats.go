@@ -9,9 +9,9 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin"
 )
 
-// stats converts the GPUs' measurements to Nomad's statistics. The names and units match those of other GPU plugins,
+// groupStats converts the GPUs' measurements to Nomad's statistics. The names and units match those of other GPU plugins,
 // so that existing dashboards work.
-func stats(inventory gpu.Inventory, measured map[string]gpu.Measurement, grouping string, now time.Time) []plugin.DeviceGroupStats {
+func groupStats(inventory gpu.Inventory, measured map[string]gpu.Measurement, grouping string, now time.Time) []plugin.DeviceGroupStats {
 	all := []plugin.DeviceGroupStats{}
 	for _, s := range inventory.GPUs {
 		m, ok := measured[s.GPU.UUID]
@@ -40,21 +40,21 @@ func statsOf(g gpu.GPU, m gpu.Measurement) map[string]plugin.Stat {
 		"Throttle reasons": plugin.StringStat(joinReasons(m.Throttle),
 			"Causes of clock throttling, excluding idleness and the power limit"),
 	}
-	count := func(name string, value int64, unit, description string) {
+	addCount := func(name string, value int64, unit, description string) {
 		if value != gpu.Unknown {
 			values[name] = plugin.IntStat(value, unit, description)
 		}
 	}
-	count("GPU utilization", int64(m.BusyPercent), "%", "Percentage of the last sample period (up to one second) in which a kernel was running")
-	count("Temperature", int64(m.Celsius), "C", "GPU die temperature")
-	count("ECC corrected errors", m.CorrectedErrors, "#", "Corrected memory errors since the driver was loaded")
-	count("ECC uncorrectable errors", m.UncorrectedErrors, "#", "Uncorrectable memory errors since the driver was loaded")
+	addCount("GPU utilization", int64(m.BusyPercent), "%", "Percentage of the last sample period (up to one second) in which a kernel was running")
+	addCount("Temperature", int64(m.Celsius), "C", "GPU die temperature")
+	addCount("ECC corrected errors", m.CorrectedErrors, "#", "Corrected memory errors since the driver was loaded")
+	addCount("ECC uncorrectable errors", m.UncorrectedErrors, "#", "Uncorrectable memory errors since the driver was loaded")
 	if m.Watts != gpu.Unknown && m.LimitWatts != gpu.Unknown {
 		values["Power usage"] = plugin.IntRatioStat(int64(m.Watts), int64(m.LimitWatts), "W", "Power draw and enforced power limit")
 	}
 	if m.RemappedRows != gpu.Unknown {
-		count("Remapped rows", int64(m.RemappedRows), "#", "Faulty memory rows replaced by spare rows")
-		values["Row remapping"] = plugin.StringStat(remapping(m), "Whether a row remapping is pending a reset or has failed")
+		addCount("Remapped rows", int64(m.RemappedRows), "#", "Faulty memory rows replaced by spare rows")
+		values["Row remapping"] = plugin.StringStat(remappingState(m), "Whether a row remapping is pending a reset or has failed")
 	}
 	if m.NVLinks != gpu.Unknown && g.NVLinks > 0 {
 		values["NVLinks"] = plugin.IntRatioStat(int64(m.NVLinks), int64(g.NVLinks), "#", "Active and expected NVLinks")
@@ -69,7 +69,7 @@ func joinReasons(reasons []string) string {
 	return strings.Join(reasons, ", ")
 }
 
-func remapping(m gpu.Measurement) string {
+func remappingState(m gpu.Measurement) string {
 	switch {
 	case m.RemapFailed:
 		return "failed"

@@ -23,19 +23,19 @@ type controls struct {
 	bootDelay time.Duration
 	// stock is the maximum number of machines that the simulated cloud can supply.
 	stock int
-	// notice is the time until all current machines are reclaimed, or noReclaim.
-	notice time.Duration
+	// noticePeriod is the time until all current machines are reclaimed, or noReclaim.
+	noticePeriod time.Duration
 }
 
 // takeControls reads the control files in dir. If that succeeds, it also consumes any reclaim request.
 func takeControls(dir string) (controls, error) {
-	c := controls{stock: math.MaxInt, notice: noReclaim}
+	c := controls{stock: math.MaxInt, noticePeriod: noReclaim}
 	err := errors.Join(
-		readControl(filepath.Join(dir, "reclaim"), &c.notice, timespan.Parse, "a duration, such as 30s"),
+		readControl(filepath.Join(dir, "reclaim"), &c.noticePeriod, timespan.Parse, "a duration, such as 30s"),
 		readControl(filepath.Join(dir, "stock"), &c.stock, strconv.Atoi, "a number of machines"),
 		readControl(filepath.Join(dir, "boot_delay"), &c.bootDelay, timespan.Parse, "a duration, such as 30s"),
 	)
-	if err == nil && c.notice != noReclaim {
+	if err == nil && c.noticePeriod != noReclaim {
 		err = os.Remove(filepath.Join(dir, "reclaim"))
 	}
 	return c, err

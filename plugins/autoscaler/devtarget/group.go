@@ -28,7 +28,7 @@ type group struct {
 	host  host
 	log   hclog.Logger
 
-	// mu serializes updates, which wait for machines. Readers need only current.
+	// mu serializes updates, which may block while machines start or stop. Readers take no lock, and load current.
 	mu      sync.Mutex
 	current atomic.Pointer[state]
 }
@@ -57,8 +57,8 @@ func (g *group) statePath() string { return filepath.Join(g.dir, "state.json") }
 
 func (g *group) size() int { return g.current.Load().Size }
 
-// inService returns the IDs of the machines that a scale-in may remove.
-func (g *group) inService() (ids []string) {
+// inServiceIDs returns the IDs of the machines that a scale-in may remove.
+func (g *group) inServiceIDs() (ids []string) {
 	for _, m := range g.current.Load().Machines {
 		if m.Phase == running {
 			ids = append(ids, m.ID)
@@ -103,13 +103,13 @@ func (g *group) remove(now time.Time, ids []string) error {
 
 // run reconciles the group at each interval, and never returns. It logs a persistent error only once.
 func (g *group) run(interval time.Duration) {
-	var last error
+	var lastErr error
 	for range time.Tick(interval) {
 		err := g.reconcile(time.Now())
-		if err != nil && (last == nil || err.Error() != last.Error()) {
+		if err != nil && (lastErr == nil || err.Error() != lastErr.Error()) {
 			g.log.Error("failed to reconcile the group", "error", err)
 		}
-		last = err
+		lastErr = err
 	}
 }
 
@@ -121,8 +121,8 @@ func (g *group) reconcile(now time.Time) error {
 		return err
 	}
 	err = g.update(func(s *state) {
-		if c.notice != noReclaim {
-			s.reclaim(now.Add(c.notice))
+		if c.noticePeriod != noReclaim {
+			s.reclaim(now.Add(c.noticePeriod))
 		}
 		s.launch(now, g.names, c.stock)
 	})

@@ -85,7 +85,7 @@ func TestBootDelaySurvivesARestart(t *testing.T) {
 	f.after(0)
 	f.open(f.dir)
 	f.after(9 * time.Second)
-	if ids := f.inService(); len(ids) != 0 || f.size() != 2 {
+	if ids := f.inServiceIDs(); len(ids) != 0 || f.size() != 2 {
 		t.Errorf("while booting: size %d, in service %v", f.size(), ids)
 	}
 	f.after(time.Second, "boot a", "boot b")
@@ -96,7 +96,7 @@ func TestBootDelaySurvivesARestart(t *testing.T) {
 func TestReclaimedMachinesAreReplacedWhenStockReturns(t *testing.T) {
 	f := newFixture(t)
 	f.after(0, "boot a", "boot b")
-	old := f.inService()
+	old := f.inServiceIDs()
 	f.set("stock", "0")
 	f.set("reclaim", "30s")
 	f.after(0, "notify a", "notify b")
@@ -105,7 +105,7 @@ func TestReclaimedMachinesAreReplacedWhenStockReturns(t *testing.T) {
 	f.after(time.Hour)
 	f.set("stock", "1")
 	f.after(0, "boot a")
-	if id := f.inService()[0]; slices.Contains(old, id) {
+	if id := f.inServiceIDs()[0]; slices.Contains(old, id) {
 		t.Errorf("the replacement reuses node ID %s", id)
 	}
 }
@@ -113,7 +113,7 @@ func TestReclaimedMachinesAreReplacedWhenStockReturns(t *testing.T) {
 func TestRemovedMachinesAreNotReplaced(t *testing.T) {
 	f := newFixture(t)
 	f.after(0, "boot a", "boot b")
-	must(t, f.remove(f.now, f.inService()[:1]))
+	must(t, f.remove(f.now, f.inServiceIDs()[:1]))
 	f.after(time.Hour, "terminate a")
 	must(t, f.grow(3))
 	f.after(0, "boot a", "boot c")

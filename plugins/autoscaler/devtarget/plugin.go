@@ -108,7 +108,7 @@ func (p *targetPlugin) Scale(action sdk.ScalingAction, config map[string]string)
 func scaleIn(g *group, utils *scaleutils.ClusterScaleUtils, config map[string]string, count int) error {
 	ctx, cancel := context.WithTimeout(context.Background(), scaleInTimeout)
 	defer cancel()
-	drained, err := utils.RunPreScaleInTasksWithRemoteCheck(ctx, config, g.inService(), count)
+	drained, err := utils.RunPreScaleInTasksWithRemoteCheck(ctx, config, g.inServiceIDs(), count)
 	if err != nil {
 		return fmt.Errorf("select and drain nodes: %w", err)
 	}

@@ -17,7 +17,7 @@ type phase string
 const (
 	booting     phase = "booting"
 	running     phase = "running"
-	reclaimed   phase = "reclaimed" // its termination notice is still to be delivered
+	reclaimed   phase = "reclaimed" // the machine has not received its termination notice yet
 	terminating phase = "terminating"
 	terminated  phase = "terminated"
 )
@@ -35,7 +35,7 @@ type machine struct {
 type state struct {
 	// Size is the desired number of machines.
 	Size int `json:"size"`
-	// Ordered is the sum of all increases of Size.
+	// Ordered is the total number of machines that were ever requested, which is the sum of all increases of Size.
 	Ordered  int       `json:"ordered"`
 	Machines []machine `json:"machines"`
 }

@@ -20,12 +20,13 @@ const (
 	// attributeDelay is longer than a driver's new attribute takes to reach Nomad's servers. Clients batch attribute
 	// updates for up to 10 s, and retry within 30 s.
 	attributeDelay = 45 * time.Second
-	// reconnectWait is the delay after a client has reconnected. It also gives the client time to stop its lost allocations.
+	// reconnectWait is how long a node is kept after its client has reconnected. It also gives the client time to
+	// stop its lost allocations.
 	reconnectWait = 3 * time.Minute
 	// drainWait limits how long one request waits for a drained node's uploads, because the node's pool cannot grow meanwhile.
-	drainWait    = 2 * time.Minute
-	drainPoll    = 2 * time.Second
-	checkTimeout = 5 * time.Second
+	drainWait         = 2 * time.Minute
+	drainPollInterval = 2 * time.Second
+	checkTimeout      = 5 * time.Second
 )
 
 // allocationsHandler lists a node's allocations. It fails the request if the list would let the Autoscaler remove the
@@ -37,16 +38,16 @@ func (h allocationsHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	blocking := query.WithContext(r.Context())
 	blocking.WaitIndex, _ = strconv.ParseUint(r.FormValue("index"), 10, 64) // the first request has no index
 	node := r.PathValue("id")
-	draining := r.Form.Has("stale") // only the drain monitor accepts stale lists
+	draining := r.Form.Has("stale") // only the Autoscaler's drain monitor sends the stale parameter
 	allocations, meta, err := h.nomad.Nodes().Allocations(node, blocking)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadGateway)
 		return
 	}
-	if !slices.ContainsFunc(allocations, func(a *api.Allocation) bool { return keepsNode(a, draining) }) {
+	if !slices.ContainsFunc(allocations, func(a *api.Allocation) bool { return blocksRemoval(a, draining) }) {
 		for began := time.Now(); ; {
 			err = h.checkRemovable(r.Context(), node, allocations, query)
-			if err == nil || !draining || time.Since(began) >= drainWait || retry.Sleep(r.Context(), drainPoll) != nil {
+			if err == nil || !draining || time.Since(began) >= drainWait || retry.Sleep(r.Context(), drainPollInterval) != nil {
 				break
 			}
 		}
@@ -60,8 +61,9 @@ func (h allocationsHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(allocations) // the client detects a truncated response
 }
 
-// keepsNode reports whether the Autoscaler keeps a node for this allocation anyway.
-func keepsNode(a *api.Allocation, draining bool) bool {
+// blocksRemoval reports whether this allocation alone keeps the Autoscaler from removing its node, so that the guard
+// need not check for uploads.
+func blocksRemoval(a *api.Allocation, draining bool) bool {
 	if draining {
 		return mayBeLane(a) && (a.ClientStatus == api.AllocClientStatusPending || a.ClientStatus == api.AllocClientStatusRunning)
 	}

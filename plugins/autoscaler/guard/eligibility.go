@@ -18,8 +18,9 @@ const (
 	restoreAttempts = 10
 )
 
-// drainHandler forwards drain requests, and later makes a drained node eligible again if it was not removed. The
-// Autoscaler does not do that itself, although it keeps a whole batch of nodes if the guard refuses one of them.
+// drainHandler forwards drain requests, and later makes a drained node eligible again if it was not removed. If the
+// guard refuses one node, the Autoscaler keeps that node's whole batch, but never makes those nodes eligible again
+// itself.
 type drainHandler struct {
 	nomad   *api.Client
 	forward http.Handler

@@ -69,9 +69,11 @@ func Listen(path string, nomad *api.Config) (*Proxy, error) {
 	return p, nil
 }
 
-// CheckUsed returns an error until the proxy has received a request. A target lists Nomad's nodes before each query
-// of its policy, so an error at the time of a query means that the target bypasses the guard. Requests do not
-// identify their target, so one target that uses the guard hides another that does not.
+// CheckUsed returns an error until the proxy has received a request.
+//
+// A target lists Nomad's nodes before each query of its policy. An error at the time of a query therefore means that
+// the target bypasses the guard. Requests do not identify their target, so the check passes if any one target uses
+// the guard.
 func (p *Proxy) CheckUsed() error {
 	if p.used.Load() {
 		return nil

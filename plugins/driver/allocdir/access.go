@@ -28,7 +28,7 @@ func (d Dir) Restrict(user *process.Credential) error {
 	path := string(d)
 	err := os.Chmod(path, 0o700) // also disables all ACL entries
 	if err == nil && user != nil {
-		err = unix.Setxattr(path, "system.posix_acl_access", readACL(user.UID), 0)
+		err = unix.Setxattr(path, "system.posix_acl_access", readOnlyACL(user.UID), 0)
 		if errors.Is(err, unix.ENOTSUP) {
 			err = os.Chown(path, -1, user.GID)
 			if err == nil {
@@ -42,8 +42,8 @@ func (d Dir) Restrict(user *process.Credential) error {
 	return nil
 }
 
-// readACL encodes u::rwx,u:UID:r-x,g::---,m::r-x,o::--- as in linux/posix_acl_xattr.h.
-func readACL(uid int) []byte {
+// readOnlyACL returns the ACL u::rwx,u:UID:r-x,g::---,m::r-x,o::---, encoded as in linux/posix_acl_xattr.h.
+func readOnlyACL(uid int) []byte {
 	const (
 		version                             = 2
 		owner, named, group, mask, everyone = 0x01, 0x02, 0x04, 0x10, 0x20

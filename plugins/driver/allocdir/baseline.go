@@ -24,11 +24,12 @@ type Baseline struct {
 	entries map[string]fileState
 }
 
-// fileState is the metadata that changes whenever a file does. For a directory, it does not reflect the entries.
+// fileState holds the metadata that changes whenever a file changes. For a directory, it does not change when entries
+// are added or removed.
 type fileState struct {
 	device, inode  uint64
 	mode, uid, gid uint32
-	changed        unix.Timespec
+	ctime          unix.Timespec
 	attributeBytes int
 }
 
@@ -41,7 +42,7 @@ func stateOf(path string) (s fileState, err error) {
 	if s.isDir() {
 		s.attributeBytes, _ = unix.Llistxattr(path, nil) // some file systems have no extended attributes
 	} else {
-		s.changed = stat.Ctim
+		s.ctime = stat.Ctim
 	}
 	return s, nil
 }
@@ -94,11 +95,11 @@ func (b *Baseline) Restore() error {
 
 // prune deletes the entries below dir that are not in the baseline. It follows no symbolic links, because the user's
 // processes in other lanes may still reach the directory.
-func (b *Baseline) prune(dir *os.File, at string) error {
+func (b *Baseline) prune(dir *os.File, path string) error {
 	for {
 		names, err := dir.Readdirnames(namesPerRead)
 		for _, name := range names {
-			err = cmp.Or(err, b.pruneEntry(dir, filepath.Join(at, name)))
+			err = cmp.Or(err, b.pruneEntry(dir, filepath.Join(path, name)))
 		}
 		if errors.Is(err, io.EOF) {
 			return nil

@@ -36,7 +36,7 @@ func (d Dir) Enter(task string) error {
 	return d.unmountNoSymfollow()
 }
 
-// CanShare reports whether guarded lanes use Nomad's own directory, rather than a shadow.
+// CanShare reports whether guarded lanes use Nomad's own directory, rather than a shadow directory (see shadow.go).
 func CanShare() bool { return checkNoSymfollow() == nil }
 
 // CheckGuard returns an error if this node cannot guard directories.

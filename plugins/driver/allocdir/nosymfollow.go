@@ -71,9 +71,10 @@ func (d Dir) unmountNoSymfollow() error {
 	return os.NewSyscallError("unmount "+string(d), unix.Unmount(string(d), unix.MNT_DETACH))
 }
 
-// release removes the guard permanently. It also unmounts Nomad's tmpfs mounts, which Nomad may miss: ranks can
-// rename them, and a garbage collection that has already started saw only the guard's copies.
-func (d Dir) release() error {
+// removeGuard removes the guard permanently. It also unmounts Nomad's tmpfs mounts, because Nomad may miss them.
+// Ranks can rename those mounts, and a garbage collection that has already started has seen only the guard's copies
+// of them.
+func (d Dir) removeGuard() error {
 	if !d.hasNoSymfollow() {
 		return nil
 	}
@@ -88,14 +89,14 @@ func (d Dir) release() error {
 	for _, m := range mounts {
 		_ = unix.Unmount(m.Mountpoint, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW) // Nomad may have unmounted it first
 	}
-	if err != nil || !d.collected() {
+	if err != nil || !d.isGarbageCollected() {
 		return err
 	}
 	return RemoveAll(filepath.Split(path))
 }
 
-// collected reports whether Nomad has deleted the allocation, except for mount points.
-func (d Dir) collected() bool {
+// isGarbageCollected reports whether Nomad has deleted the allocation, except for mount points.
+func (d Dir) isGarbageCollected() bool {
 	_, err := os.Lstat(d.Shared())
 	return errors.Is(err, os.ErrNotExist)
 }
@@ -106,8 +107,8 @@ func RecoverGuards(allocDir string) error {
 	entries, err := os.ReadDir(allocDir)
 	errs := []error{ignoreMissing(err)}
 	for _, entry := range entries {
-		if d := Dir(filepath.Join(allocDir, entry.Name())); d.collected() {
-			errs = append(errs, d.release())
+		if d := Dir(filepath.Join(allocDir, entry.Name())); d.isGarbageCollected() {
+			errs = append(errs, d.removeGuard())
 		} else if entry.IsDir() {
 			errs = append(errs, d.RecoverGuard())
 		}

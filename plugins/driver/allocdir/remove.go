@@ -27,10 +27,10 @@ func (d Dir) Purge(task string) (err error) {
 		}
 	}
 	err = errors.Join(err, emptyBelow(top, task, ""), emptyBelow(top, sharedName, logsName), d.purgeLogs())
-	if err != nil && !d.collected() { // symbolic links may remain, so the guard must stay
+	if err != nil && !d.isGarbageCollected() { // symbolic links may remain, so the guard must stay
 		return errors.Join(err, emptyBelow(top, privateName, guardedName))
 	}
-	return errors.Join(RemoveAll(top, privateName), d.release())
+	return errors.Join(RemoveAll(top, privateName), d.removeGuard())
 }
 
 // purgeLogs deletes the links and directories that ranks may have left. A restart of Nomad undoes ProtectLogs.
@@ -69,7 +69,7 @@ func emptyBelow(base, name, except string) error {
 		return ignoreMissing(err)
 	}
 	defer dir.Close()
-	return empty(dir, except)
+	return removeEntries(dir, except)
 }
 
 func ignoreMissing(err error) error {
@@ -101,8 +101,8 @@ func openChild(parent *os.File, name string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), name), nil
 }
 
-// empty removes as many entries of dir as it can, other than except, and returns the first error.
-func empty(dir *os.File, except string) (first error) {
+// removeEntries removes as many entries of dir as it can, other than except, and returns the first error.
+func removeEntries(dir *os.File, except string) (first error) {
 	for {
 		names, err := dir.Readdirnames(namesPerRead)
 		if errors.Is(err, io.EOF) {
@@ -133,7 +133,7 @@ func remove(parent *os.File, name string) error {
 			return ignoreMissing(openErr)
 		}
 		defer dir.Close()
-		if err := empty(dir, ""); err != nil {
+		if err := removeEntries(dir, ""); err != nil {
 			return err
 		}
 		err = unix.Unlinkat(fd, name, unix.AT_REMOVEDIR)

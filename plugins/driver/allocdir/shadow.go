@@ -115,9 +115,9 @@ func (d Dir) mountShadow(task string) error {
 
 // mountSecrets mounts a secrets tmpfs like Nomad's in the shadow. The host does not see it, so neither does `nomad alloc fs`.
 func (d Dir) mountSecrets(task string) error {
-	nomads := d.join(task, secretsName)
+	nomadSecrets := d.join(task, secretsName)
 	var stat unix.Statfs_t
-	if err := unix.Statfs(nomads, &stat); err != nil {
+	if err := unix.Statfs(nomadSecrets, &stat); err != nil {
 		return ignoreMissing(err)
 	}
 	point, err := Open(string(d.shadow()), filepath.Join(task, secretsName)) // follows no symbolic link that an earlier lane has left
@@ -130,20 +130,20 @@ func (d Dir) mountSecrets(task string) error {
 		return err
 	}
 
-	own := d.shadow().join(task, secretsName)
-	current := filepath.Join(own, nomadSecretsName)
-	if err := os.Mkdir(current, 0o755); err != nil {
+	laneSecrets := d.shadow().join(task, secretsName)
+	readOnlyMount := filepath.Join(laneSecrets, nomadSecretsName)
+	if err := os.Mkdir(readOnlyMount, 0o755); err != nil {
 		return err
 	}
-	if err := unix.Mount(nomads, current, "", unix.MS_BIND, ""); err != nil {
+	if err := unix.Mount(nomadSecrets, readOnlyMount, "", unix.MS_BIND, ""); err != nil {
 		return err
 	}
-	if err := process.MakeReadOnly(current); err != nil {
+	if err := process.MakeReadOnly(readOnlyMount); err != nil {
 		return err
 	}
-	return mirror(nomads, own, nil, func(source, target string) error {
+	return mirror(nomadSecrets, laneSecrets, nil, func(source, target string) error {
 		// A relative link also works where a container or a chroot has the directory at /secrets.
-		relative, err := filepath.Rel(filepath.Dir(target), current+source[len(nomads):])
+		relative, err := filepath.Rel(filepath.Dir(target), readOnlyMount+source[len(nomadSecrets):])
 		if err != nil {
 			return err
 		}
@@ -153,7 +153,7 @@ func (d Dir) mountSecrets(task string) error {
 
 // MoveOut renames a path inside the directory to a path outside it. This thread must have the lane's view.
 func (d Dir) MoveOut(path, to string) error {
-	return d.uncovered(path, func(path string) error { return os.Rename(path, to) })
+	return d.bypassGuard(path, func(path string) error { return os.Rename(path, to) })
 }
 
 // LinkIn creates the directory path inside d, and fills it with hard links to the files of from, which is outside d
@@ -162,7 +162,7 @@ func (d Dir) LinkIn(from, path string) error {
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return err
 	}
-	return d.uncovered(path, func(path string) error {
+	return d.bypassGuard(path, func(path string) error {
 		dir, err := os.Open(from)
 		if err != nil {
 			return err
@@ -182,9 +182,9 @@ func (d Dir) LinkIn(from, path string) error {
 	})
 }
 
-// uncovered calls f with an alternative name for path that bypasses the guard's mount, and so is on the same mount as
-// paths outside the directory.
-func (d Dir) uncovered(path string, f func(path string) error) error {
+// bypassGuard calls f with an alternative name for path that bypasses the guard's mount. That name is on the same
+// mount as paths outside the directory, so f can rename and link between them.
+func (d Dir) bypassGuard(path string, f func(path string) error) error {
 	if !d.inShadow() {
 		return f(path)
 	}

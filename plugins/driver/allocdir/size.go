@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Limits of Size, which keep its sum from overflowing.
+// These limits keep the sum that Size computes from overflowing.
 const (
 	maxSizedEntries = 1 << 16
 	maxSizedDepth   = 32

@@ -100,7 +100,12 @@ func (m *meter) addTree(ctx context.Context, dir *os.File, depth int) {
 			return
 		}
 		for _, name := range names {
-			if s, err := statAt(dir, name, unix.AT_SYMLINK_NOFOLLOW); err != nil || !m.add(s) || !isDir(s) || depth == maxMeasuredDepth {
+			s, err := statAt(dir, name, unix.AT_SYMLINK_NOFOLLOW)
+			if err != nil {
+				continue
+			}
+			counted := m.add(s)
+			if !counted || !isDir(s) || depth == maxMeasuredDepth {
 				continue
 			}
 			if child, err := openChild(dir, name); err == nil {

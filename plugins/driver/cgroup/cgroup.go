@@ -25,8 +25,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// parent is the name of the parent directory of all cgroups that gangd creates.
-const parent = "gangd"
+// parentGroup is the name of the parent directory of all cgroups that gangd creates.
+const parentGroup = "gangd"
 
 // The cgroup modes of a host.
 const (
@@ -51,30 +51,30 @@ func Detect() Hierarchies {
 	if err != nil {
 		return Hierarchies{}
 	}
-	own, err := os.ReadFile("/proc/self/cgroup")
+	ownGroups, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {
 		return Hierarchies{}
 	}
-	return parse(visible(string(mounts)), string(own))
+	return parse(visibleMounts(string(mounts)), string(ownGroups))
 }
 
-// visible filters out the cgroup mounts that another file system covers. Groups created there would be plain
-// directories, and limit nothing.
-func visible(mounts string) (kept string) {
+// visibleMounts returns a mount table without the cgroup mounts that another file system covers. Groups created there
+// would be plain directories, and would limit nothing.
+func visibleMounts(mounts string) (table string) {
 	magics := map[string]int64{"cgroup": unix.CGROUP_SUPER_MAGIC, "cgroup2": unix.CGROUP2_SUPER_MAGIC}
 	for line := range strings.Lines(mounts) {
 		var stat unix.Statfs_t
 		if f := strings.Fields(line); len(f) > 2 && magics[f[2]] != 0 && unix.Statfs(f[1], &stat) == nil && stat.Type == magics[f[2]] {
-			kept += line
+			table += line
 		}
 	}
-	return kept
+	return table
 }
 
 // parse parses a mount table and this process's cgroup list, in the formats of proc(5) and cgroups(7).
-func parse(mounts, own string) Hierarchies {
+func parse(mounts, ownGroups string) Hierarchies {
 	paths := make(map[string]string)
-	for line := range strings.Lines(own) {
+	for line := range strings.Lines(ownGroups) {
 		parts := strings.SplitN(strings.TrimSpace(line), ":", 3)
 		if len(parts) == 3 {
 			for controller := range strings.SplitSeq(parts[1], ",") {
@@ -88,13 +88,13 @@ func parse(mounts, own string) Hierarchies {
 		if len(fields) < 4 {
 			continue
 		}
-		switch at, kind := fields[1], fields[2]; kind {
+		switch mountPoint, kind := fields[1], fields[2]; kind {
 		case "cgroup2":
-			h.v2 = at
+			h.v2 = mountPoint
 		case "cgroup":
 			for option := range strings.SplitSeq(fields[3], ",") {
 				if path, ok := paths[option]; ok && option != "" {
-					h.v1[option] = filepath.Join(at, path)
+					h.v1[option] = filepath.Join(mountPoint, path)
 				}
 			}
 		}
@@ -149,35 +149,35 @@ func (h Hierarchies) Create(name string, l Limits) (Group, error) {
 	if g.V2 == "" {
 		g.Freezer, freezerErr = h.makeV1("freezer", name)
 	}
-	if g.Freezer != "" && g.V1 != "" { // they replace V2, as on a hybrid host before Linux 5.7
+	if g.Freezer != "" && g.V1 != "" { // these two groups replace V2, as on a hybrid host before Linux 5.7
 		v2Err = nil
 	}
 	g.Devices, _ = h.makeV1("devices", name) // AllowDevices reports a missing group
-	err := g.limit(h, name, l)
+	err := g.applyLimits(h, name, l)
 	return g, errors.Join(v2Err, pidsErr, freezerErr, err)
 }
 
 func (g *Group) createV2(mount, name, task string) error {
-	if err := canStartInV2(); err != nil {
+	if err := checkCloneIntoCgroup(); err != nil {
 		return fmt.Errorf("create cgroup: %w", err)
 	}
-	base := filepath.Join(mount, parent, name)
-	made := Group{Base: base, Keeper: filepath.Join(base, "keeper"), V2: filepath.Join(base, "ranks")}
+	base := filepath.Join(mount, parentGroup, name)
+	created := Group{Base: base, Keeper: filepath.Join(base, "keeper"), V2: filepath.Join(base, "ranks")}
 	if strings.HasPrefix(task, mount+"/") && read(task, "cgroup.type") != "" {
-		made.V2 = filepath.Join(task, name)
+		created.V2 = filepath.Join(task, name)
 	}
-	_, keeperErr := makeGroup(made.Keeper)
-	_, err := makeGroup(made.V2)
+	_, keeperErr := makeGroup(created.Keeper)
+	_, err := makeGroup(created.V2)
 	err = cmp.Or(keeperErr, err)
 	if err == nil {
 		// Move the keeper out of the plugin's cgroup, so that it is not killed when the plugin's service stops.
-		err = write(made.Keeper, "cgroup.procs", "0")
+		err = write(created.Keeper, "cgroup.procs", "0")
 	}
 	if err != nil {
-		_ = made.Remove()
+		_ = created.Remove()
 		return err
 	}
-	*g = made
+	*g = created
 	return nil
 }
 
@@ -185,7 +185,7 @@ func (h Hierarchies) makeV1(controller, name string) (string, error) {
 	if h.v1[controller] == "" {
 		return "", fmt.Errorf("create cgroup: no hierarchy has the %s controller", controller)
 	}
-	return makeGroup(filepath.Join(h.v1[controller], parent, name))
+	return makeGroup(filepath.Join(h.v1[controller], parentGroup, name))
 }
 
 // makeGroup creates a cgroup and returns dir. On error it returns "".
@@ -228,9 +228,9 @@ func (g Group) JoinThread() error {
 	return nil
 }
 
-// canStartInV2 returns an error unless the kernel supports CLONE_INTO_CGROUP. It tries to start a process with an
-// invalid cgroup descriptor, which such a kernel rejects with EBADF.
-func canStartInV2() error {
+// checkCloneIntoCgroup returns an error unless the kernel supports CLONE_INTO_CGROUP. It tries to start a process
+// with an invalid cgroup descriptor, which such a kernel rejects with EBADF.
+func checkCloneIntoCgroup() error {
 	attr := &syscall.ProcAttr{Sys: &syscall.SysProcAttr{UseCgroupFD: true, CgroupFD: math.MaxInt32}}
 	if _, err := syscall.ForkExec("/", nil, attr); !errors.Is(err, syscall.EBADF) {
 		return fmt.Errorf("cannot start a process in a v2 cgroup (requires Linux 5.7 or newer, and clone3 allowed by seccomp): %w", err)
@@ -257,8 +257,9 @@ func (g Group) Kill() error {
 	return g.KillEach()
 }
 
-// KillEach is like Kill, but the group can be used again. Processes that v1 has frozen die only when they are thawed.
-// KillEach therefore thaws the group after every process has the signal, so that none runs its own code again.
+// KillEach is like Kill, but the group can be used again. Processes that cgroup v1 has frozen die only when they are
+// thawed. KillEach therefore thaws the group, but only after it has signalled every process, so that no process runs
+// its own code again.
 func (g Group) KillEach() error {
 	killed := make(map[int]bool)
 	for before := -1; before < len(killed); {
@@ -285,7 +286,7 @@ func (g Group) Remove() error {
 		if err := cgroups.RemovePath(dir); err != nil {
 			return fmt.Errorf("remove cgroup: %w", err)
 		}
-		if filepath.Base(filepath.Dir(dir)) == parent {
+		if filepath.Base(filepath.Dir(dir)) == parentGroup {
 			_ = os.Remove(filepath.Dir(dir)) // fails while other lanes have groups in it
 		}
 	}

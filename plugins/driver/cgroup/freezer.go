@@ -24,9 +24,9 @@ var (
 	ErrFrozen = errors.New("the lane is frozen")
 )
 
-// forking keeps Freeze from running during a fork. Go's runtime waits for the child's exec, so a child that froze
+// forkMu keeps Freeze from running during a fork. Go's runtime waits for the child's exec, so a child that froze
 // before the exec would stall this whole process.
-var forking sync.Mutex
+var forkMu sync.Mutex
 
 // freezer returns the control file of the group's freezer, and the values that freeze and thaw it.
 func (g Group) freezer() (dir, file, frozen, thawed string) {
@@ -40,8 +40,8 @@ func (g Group) freezer() (dir, file, frozen, thawed string) {
 // after two seconds. After any other error, they are still running. It affects neither the calling process, nor
 // processes that a daemon such as Docker's has started for the lane.
 func (g Group) Freeze() error {
-	forking.Lock()
-	defer forking.Unlock()
+	forkMu.Lock()
+	defer forkMu.Unlock()
 	dir, file, frozen, _ := g.freezer()
 	for deadline := time.Now().Add(freezeTimeout); time.Now().Before(deadline); time.Sleep(freezePoll) {
 		if err := write(dir, file, frozen); err != nil { // repeated, because cgroup v1 can miss a new process
@@ -74,8 +74,8 @@ func (g Group) Frozen() bool {
 // group is frozen. The thread joins the v1 freezer only for the duration of the call, so that it is never frozen
 // itself.
 func (g Group) Fork(fork func() error) error {
-	forking.Lock()
-	defer forking.Unlock()
+	forkMu.Lock()
+	defer forkMu.Unlock()
 	if g.Frozen() {
 		return ErrFrozen
 	}

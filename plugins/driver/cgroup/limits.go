@@ -31,8 +31,8 @@ type Limits struct {
 	Task string
 }
 
-// limit applies each limit that it can, and returns an error for the others.
-func (g *Group) limit(h Hierarchies, name string, l Limits) error {
+// applyLimits applies each limit that it can, and returns an error for the others.
+func (g *Group) applyLimits(h Hierarchies, name string, l Limits) error {
 	var errs []error
 	apply := func(wanted bool, what string, set func(Hierarchies, string, Limits) error) {
 		if wanted {
@@ -44,7 +44,7 @@ func (g *Group) limit(h Hierarchies, name string, l Limits) error {
 	apply(l.MemoryBytes > 0, "memory", g.limitMemory)
 	apply(g.Memory != "", "swap", g.limitSwap)
 	apply(l.Processes > 0, "processes", g.limitProcesses)
-	apply(l.CPUShares > 0, "CPU", g.weighCPU)
+	apply(l.CPUShares > 0, "CPU", g.setCPUWeight)
 	apply(l.Cores != "" || l.Task != "", "cores", g.limitCores)
 	return errors.Join(errs...)
 }
@@ -87,9 +87,9 @@ func (g *Group) limitProcesses(h Hierarchies, _ string, l Limits) error {
 	return write(cmp.Or(g.V1, g.V2), "pids.max", strconv.Itoa(min(l.Processes, MaxProcesses)))
 }
 
-// weighCPU sets the CPU weight on a cgroup that is a sibling of Nomad's other tasks, because the kernel compares only
-// the weights of siblings.
-func (g *Group) weighCPU(h Hierarchies, name string, l Limits) (err error) {
+// setCPUWeight sets the CPU weight on a cgroup that is a sibling of Nomad's other tasks, because the kernel compares
+// only the weights of siblings.
+func (g *Group) setCPUWeight(h Hierarchies, name string, l Limits) (err error) {
 	shares := min(max(l.CPUShares, minCPUShares), MaxCPUShares)
 	if h.v1["cpu"] == "" {
 		if err := g.enable(h, "cpu"); err != nil {
@@ -97,8 +97,8 @@ func (g *Group) weighCPU(h Hierarchies, name string, l Limits) (err error) {
 		}
 		return write(filepath.Dir(g.V2), "cpu.weight", fmt.Sprint(cgroups.ConvertCPUSharesToCgroupV2Value(uint64(shares))))
 	}
-	dir := filepath.Join(h.v1["cpu"], parent, name)
-	if mounts, task, ok := strings.Cut(l.Task, "/cpuset/"); ok { // PARENT/share, or PARENT/reserve/TASK
+	dir := filepath.Join(h.v1["cpu"], parentGroup, name)
+	if mounts, task, ok := strings.Cut(l.Task, "/cpuset/"); ok { // Nomad's cpuset is PARENT/share or PARENT/reserve/TASK
 		if l.Cores != "" {
 			task = filepath.Dir(task)
 		}
@@ -143,12 +143,12 @@ func (g *Group) limitCores(h Hierarchies, _ string, l Limits) error {
 
 // enable enables a v2 controller in each cgroup down to the ranks' group.
 func (g *Group) enable(h Hierarchies, controller string) error {
-	below, ok := strings.CutPrefix(g.V2, h.v2+"/")
+	relative, ok := strings.CutPrefix(g.V2, h.v2+"/")
 	if !ok || read(h.v2, "cgroup.controllers") == "" {
 		return fmt.Errorf("no hierarchy has the %s controller", controller)
 	}
 	dir := h.v2
-	for child := range strings.SplitSeq(below, "/") {
+	for child := range strings.SplitSeq(relative, "/") {
 		if err := write(dir, "cgroup.subtree_control", "+"+controller); err != nil {
 			return fmt.Errorf("enable the %s controller: %w", controller, err)
 		}
@@ -159,13 +159,13 @@ func (g *Group) enable(h Hierarchies, controller string) error {
 
 // OOMKills returns the number of processes that the kernel has killed for exceeding the memory limit.
 func (g Group) OOMKills() int {
-	return counter(g.Memory, "memory.events", "oom_kill") + counter(g.Memory, "memory.oom_control", "oom_kill")
+	return readCounter(g.Memory, "memory.events", "oom_kill") + readCounter(g.Memory, "memory.oom_control", "oom_kill")
 }
 
 // RefusedForks returns the number of processes and threads that the process limit kept from starting.
-func (g Group) RefusedForks() int { return counter(cmp.Or(g.V1, g.V2), "pids.events", "max") }
+func (g Group) RefusedForks() int { return readCounter(cmp.Or(g.V1, g.V2), "pids.events", "max") }
 
-func counter(dir, file, key string) int {
+func readCounter(dir, file, key string) int {
 	for line := range strings.SplitSeq(read(dir, file), "\n") {
 		if value, found := strings.CutPrefix(line, key+" "); found {
 			n, _ := strconv.Atoi(value)

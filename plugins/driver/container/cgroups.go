@@ -21,7 +21,7 @@ const cgroupDir = "/sys/fs/cgroup"
 // as Ray read their limits there. enter.c makes /proc/self/cgroup consistent with this view.
 type cgroupView struct {
 	groups []mount
-	links  map[string]string // such as cpu to cpu,cpuacct
+	links  map[string]string // symbolic links to recreate, such as cpu -> cpu,cpuacct
 }
 
 // detachCgroups unmounts the host's hierarchies from the calling thread's mount namespace. If they were only covered,
@@ -42,7 +42,7 @@ func openCgroups() (cgroupView, error) {
 	if err != nil {
 		return view, err
 	}
-	sources := make(map[string]string) // by target
+	sources := make(map[string]string) // keyed by the mount's target
 	for _, h := range hierarchies {
 		dir, found := ownGroup(h, paths)
 		if found && (h.Mountpoint == cgroupDir || filepath.Dir(h.Mountpoint) == cgroupDir) {
@@ -71,9 +71,9 @@ func ownGroup(hierarchy *mountinfo.Info, paths map[string]string) (dir string, f
 		controllers = strings.Split(hierarchy.VFSOptions, ",")
 	}
 	for _, controller := range controllers {
-		below, err := filepath.Rel(hierarchy.Root, paths[controller])
-		if err == nil && filepath.IsLocal(below) {
-			dir = filepath.Join(hierarchy.Mountpoint, below)
+		relative, err := filepath.Rel(hierarchy.Root, paths[controller])
+		if err == nil && filepath.IsLocal(relative) {
+			dir = filepath.Join(hierarchy.Mountpoint, relative)
 			return dir, exists(filepath.Join(dir, "cgroup.procs")) // another mount may cover the hierarchy
 		}
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// suitable lists the file systems that can hold the whiteouts and attributes of layers.
-var suitable = []int64{unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.F2FS_SUPER_MAGIC, unix.TMPFS_MAGIC, zfsMagic}
+// layerFileSystems lists the file systems that can hold the whiteouts and attributes of layers.
+var layerFileSystems = []int64{unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.F2FS_SUPER_MAGIC, unix.TMPFS_MAGIC, zfsMagic}
 
 const zfsMagic = 0x2fc12fc1
 
@@ -23,7 +23,7 @@ func Check(dirs ...string) error {
 	if os.Geteuid() != 0 {
 		return errors.New("images need a Nomad client that runs as root")
 	}
-	if err := hasFileSystem("overlay"); err != nil {
+	if err := checkFileSystem("overlay"); err != nil {
 		return fmt.Errorf("images need overlayfs, and the mount API of Linux 5.2 or RHEL 8: %w", err)
 	}
 	for _, dir := range dirs {
@@ -31,11 +31,11 @@ func Check(dirs ...string) error {
 		for at := dir; unix.Statfs(at, &disk) != nil && at != filepath.Dir(at); {
 			at = filepath.Dir(at)
 		}
-		if dir != "" && !slices.Contains(suitable, disk.Type) {
+		if dir != "" && !slices.Contains(layerFileSystems, disk.Type) {
 			return fmt.Errorf("images need %s on a local file system, such as ext4 or XFS", dir)
 		}
 	}
-	ids := idMap{first: gang.FirstSubordinateID}.forFiles()
+	ids := idMap{firstSubordinate: gang.FirstSubordinateID}.forFiles()
 	users, err := newUserNamespace(gang.FirstSubordinateID, ids, ids)
 	if err != nil {
 		return fmt.Errorf("images need user namespaces: %w", err)
@@ -45,14 +45,14 @@ func Check(dirs ...string) error {
 
 // CheckSIF returns an error if this node lacks the additional features that mounting a SIF file needs.
 func CheckSIF() error {
-	if hasFileSystem("squashfs") != nil || !exists(loopControl) {
+	if checkFileSystem("squashfs") != nil || !exists(loopControl) {
 		return errors.New("images of earlier releases need the kernel modules loop and squashfs; gangd model remove has one imported again")
 	}
 	return nil
 }
 
-// hasFileSystem returns an error unless the kernel supports a file system. It loads the kernel module if necessary.
-func hasFileSystem(name string) error {
+// checkFileSystem returns an error unless the kernel supports a file system. It loads the kernel module if necessary.
+func checkFileSystem(name string) error {
 	fd, err := unix.Fsopen(name, unix.FSOPEN_CLOEXEC)
 	if err != nil {
 		return err

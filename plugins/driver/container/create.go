@@ -30,7 +30,8 @@ var tempDirs = []string{"/tmp", "/var/tmp"}
 type Bind struct {
 	Source, Target string
 	ReadOnly       bool
-	// OfHost resolves a Source in /tmp, /var/tmp or /dev/shm in the host's directory instead of the lane's.
+	// OfHost matters for a Source in /tmp, /var/tmp or /dev/shm. If it is true, Source is looked up in the host's
+	// directory, and not in the lane's private one.
 	OfHost bool
 	// Create makes a directory for a missing Source, as Docker does.
 	Create bool
@@ -50,9 +51,10 @@ type Spec struct {
 	Dir, Program, SearchPath string
 }
 
-// setupRequest is the input of Main. The descriptors from rootFD on are detached mounts: the root, then SharedDirs,
-// then HostDirs. SharedDirs are mounted at their original paths. They are /sys, and the first container's temporary
-// directories.
+// setupRequest is the input of Main, which receives it as JSON. Main also inherits detached mounts, starting at the
+// descriptor rootFD: the root, then SharedDirs, then HostDirs. SharedDirs are /sys and the first container's
+// temporary directories, and are mounted at their original paths. Entries holds the lines to append to /etc/passwd
+// and /etc/group.
 type setupRequest struct {
 	Spec
 	SharedDirs, HostDirs []string
@@ -67,19 +69,19 @@ func (r *Runtime) Create(ctx context.Context, spec Spec) (*Container, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	c := &Container{runtime: r}
-	o := setupRequest{Spec: spec, Entries: r.user.entries, Home: r.user.home, HostUser: r.cfg.HostUser}
+	request := setupRequest{Spec: spec, Entries: r.user.missingEntries, Home: r.user.home, HostUser: r.cfg.HostUser}
 	r.containers = append(r.containers, c)
 	var mounts []*os.File
 	number := len(r.containers) - 1
 	c.Layer = filepath.Join(r.cfg.Dir, ranksDir, rootName(number), "upper")
 	err := r.inMountsDir(func() (err error) {
-		mounts, err = r.mountRoot(number, &o)
+		mounts, err = r.mountRoot(number, &request)
 		c.Dir = resolveInRoot(rootName(number), spec.Dir)
 		c.Home = resolveInRoot(rootName(number), r.user.home)
 		return err
 	})
 	if err == nil {
-		c.mounts, err = r.runMain(ctx, o, mounts)
+		c.mounts, err = r.runMain(ctx, request, mounts)
 	}
 	for _, mount := range mounts {
 		mount.Close()
@@ -96,8 +98,8 @@ func resolveInRoot(root, path string) string {
 	return filepath.Join("/", strings.TrimPrefix(resolved, root))
 }
 
-// mountRoot creates the detached mounts for a container, and lists their paths in o.
-func (r *Runtime) mountRoot(number int, o *setupRequest) (mounts []*os.File, err error) {
+// mountRoot creates the detached mounts for a container, and lists their paths in request.
+func (r *Runtime) mountRoot(number int, request *setupRequest) (mounts []*os.File, err error) {
 	root := rootName(number)
 	if err := r.image.mount(root, filepath.Join("..", ranksDir, root)); err != nil {
 		return nil, err
@@ -111,33 +113,33 @@ func (r *Runtime) mountRoot(number int, o *setupRequest) (mounts []*os.File, err
 	add(root)
 	detachCgroups()
 	add("/sys")
-	o.SharedDirs = append(o.SharedDirs, "/sys")
+	request.SharedDirs = append(request.SharedDirs, "/sys")
 	for _, dir := range tempDirs {
 		if first, _ := securejoin.SecureJoin(rootName(0), dir); number > 0 && exists(first) {
 			add(first)
-			o.SharedDirs = append(o.SharedDirs, dir)
+			request.SharedDirs = append(request.SharedDirs, dir)
 		}
 	}
 	for _, dir := range append([]string{"/dev/shm"}, tempDirs...) {
 		if exists(dir) {
 			add(dir)
-			o.HostDirs = append(o.HostDirs, dir)
+			request.HostDirs = append(request.HostDirs, dir)
 		}
 	}
 	return mounts, err
 }
 
 // runMain runs Main in a child process, and returns the mount namespace that it has built.
-func (r *Runtime) runMain(ctx context.Context, o setupRequest, mounts []*os.File) (*os.File, error) {
+func (r *Runtime) runMain(ctx context.Context, request setupRequest, mounts []*os.File) (*os.File, error) {
 	var sources []string
-	for _, b := range o.Binds {
+	for _, b := range request.Binds {
 		sources = append(sources, b.Source)
 	}
 	// Detect a hung mount early. Otherwise ready_timeout would expire long before createTimeout, and blame the gang.
 	if err := r.spawner.ProbePaths(sources); err != nil {
 		return nil, fmt.Errorf("create the container: %w", err)
 	}
-	reached, err := r.spawner.Prepare(r.command(Argument, mounts...))
+	prepared, err := r.spawner.Prepare(r.command(Argument, mounts...))
 	if err != nil {
 		return nil, err
 	}
@@ -146,20 +148,20 @@ func (r *Runtime) runMain(ctx context.Context, o setupRequest, mounts []*os.File
 		return nil, err
 	}
 	_ = unix.SetNonblock(pair[0], true) // deadlines need nonblocking mode; cannot fail on a valid descriptor
-	near := os.NewFile(uintptr(pair[0]), "container")
-	far := os.NewFile(uintptr(pair[1]), "keeper")
-	defer near.Close()
-	child, err := reached.StartWith(process.Stdio{In: far, Err: far})
-	far.Close()
+	keeperEnd := os.NewFile(uintptr(pair[0]), "container")
+	childEnd := os.NewFile(uintptr(pair[1]), "keeper")
+	defer keeperEnd.Close()
+	child, err := prepared.StartWith(process.Stdio{In: childEnd, Err: childEnd})
+	childEnd.Close()
 	if err != nil {
 		return nil, err
 	}
 	defer child.Signal(unix.SIGKILL)
 	ctx, cancel := context.WithTimeoutCause(ctx, createTimeout, fmt.Errorf("%w within %v", process.ErrFileSystemHung, createTimeout))
 	defer cancel()
-	defer context.AfterFunc(ctx, func() { near.Close() })()
-	_ = json.NewEncoder(near).Encode(o) // if the child does not read it, its response has the reason
-	response, _ := io.ReadAll(io.LimitReader(near, maxMessageBytes))
+	defer context.AfterFunc(ctx, func() { keeperEnd.Close() })()
+	_ = json.NewEncoder(keeperEnd).Encode(request) // if the child does not read it, its response has the reason
+	response, _ := io.ReadAll(io.LimitReader(keeperEnd, maxMessageBytes))
 	line, _, _ := strings.Cut(string(response), "\n")
 	switch input := new(InputError); {
 	case line == responseReady:

@@ -76,7 +76,7 @@ static void limit_capabilities(int host_user) {
 
 static void execute(char **argv) {
 	for (char **variable = environ; *variable; variable++) {
-		++*variable; // removes envShield
+		++*variable; // removes envPrefix
 	}
 	execvp(argv[0], argv);
 	int missing = errno == ENOENT;

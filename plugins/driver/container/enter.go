@@ -16,7 +16,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// The first arguments that select the roles of this program's child processes. All IDs in the arguments are host IDs.
+// These values of the first argument select the role of a child process of this program. Each comment lists the
+// remaining arguments. All IDs in them are host IDs.
 const (
 	// namespaceArgument OWNER creates a user namespace, closes stderr, and exits at the end of stdin.
 	namespaceArgument = "container-namespace"
@@ -28,9 +29,9 @@ const (
 
 const (
 	ownBinary = "/proc/self/exe"
-	// envShield is prefixed to each environment variable until the process is in its container. Otherwise a library
+	// envPrefix is prefixed to each environment variable until the process is in its container. Otherwise a library
 	// in LD_PRELOAD would run as root.
-	envShield = "+"
+	envPrefix = "+"
 )
 
 // Container is the file system of one rank.
@@ -51,7 +52,7 @@ func (c *Container) Command(inner process.Command) process.Command {
 	outer.OOMScoreAdj = inner.OOMScoreAdj
 	outer.Binding = inner.Binding
 	for _, variable := range inner.Env {
-		outer.Env = append(outer.Env, envShield+variable)
+		outer.Env = append(outer.Env, envPrefix+variable)
 	}
 	return outer
 }

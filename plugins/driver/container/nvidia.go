@@ -29,9 +29,9 @@ const (
 var (
 	// cacheEntry matches the 64-bit libraries in the output of ldconfig -p.
 	cacheEntry = regexp.MustCompile(`(?m)^\s+(\S+) \(libc6,[^)]*64[^)]*\) => (.+)$`)
-	// otherVersion matches the driver's libraries whose file names do not contain the driver's version.
-	otherVersion  = regexp.MustCompile(`^libnvidia-(nvvm70|egl-\w+)\.so\.`)
-	vendorNeutral = regexp.MustCompile(`^lib(EGL|GL|GLdispatch|GLESv1_CM|GLESv2|GLX|OpenCL|OpenGL)\.so\.`)
+	// unversionedLibrary matches the driver's libraries whose file names do not contain the driver's version.
+	unversionedLibrary = regexp.MustCompile(`^libnvidia-(nvvm70|egl-\w+)\.so\.`)
+	vendorNeutral      = regexp.MustCompile(`^lib(EGL|GL|GLdispatch|GLESv1_CM|GLESv2|GLX|OpenCL|OpenGL)\.so\.`)
 
 	driverPrograms = []string{"nvidia-smi", "nvidia-debugdump", "nvidia-cuda-mps-control", "nvidia-cuda-mps-server"}
 	driverFiles    = []string{"/usr/share/nvidia/nvoptix.bin", "/run/nvidia-persistenced/socket", "/run/nvidia-fabricmanager/socket"}
@@ -72,7 +72,7 @@ func findDriver(withFallback bool) driver {
 			continue
 		case withFallback && vendorNeutral.MatchString(name):
 			dir = fallbackDir
-		case strings.HasPrefix(name, "libcuda.so") && d.version != "", otherVersion.MatchString(name):
+		case strings.HasPrefix(name, "libcuda.so") && d.version != "", unversionedLibrary.MatchString(name):
 		case !strings.Contains(d.version, ".") || !strings.HasSuffix(file, ".so."+d.version):
 			continue
 		}
@@ -132,15 +132,15 @@ func (d driver) install() error {
 	for link, target := range d.links {
 		err = cmp.Or(err, os.RemoveAll(link), os.Symlink(target, link))
 	}
-	first := DriverDir + "\n"
+	preferredDirs := DriverDir + "\n"
 	if prefersCompat(compatDir, d.version) {
-		first = compatDir + "\n" + first
+		preferredDirs = compatDir + "\n" + preferredDirs
 	}
 	// The host's ldconfig knows only its own distribution's default directories.
 	defaults, _ := filepath.Glob("/usr/lib/*-linux-gnu")
-	all := first + "include /etc/ld.so.conf\n" + strings.Join(append(defaults, "/lib64", "/usr/lib64", "/lib", "/usr/lib", fallbackDir), "\n")
-	err = cmp.Or(err, os.RemoveAll("/etc/ld.so.cache"), os.WriteFile(hostLdconfig+".conf", []byte(all), 0o644), os.MkdirAll("/etc/ld.so.conf.d", 0o755),
-		os.WriteFile("/etc/ld.so.conf.d/00-gangd.conf", []byte(first), 0o644)) // for the image's ldconfig, which package managers run
+	config := preferredDirs + "include /etc/ld.so.conf\n" + strings.Join(append(defaults, "/lib64", "/usr/lib64", "/lib", "/usr/lib", fallbackDir), "\n")
+	err = cmp.Or(err, os.RemoveAll("/etc/ld.so.cache"), os.WriteFile(hostLdconfig+".conf", []byte(config), 0o644), os.MkdirAll("/etc/ld.so.conf.d", 0o755),
+		os.WriteFile("/etc/ld.so.conf.d/00-gangd.conf", []byte(preferredDirs), 0o644)) // for the image's ldconfig, which package managers run
 	if err != nil {
 		return err
 	}

@@ -28,7 +28,7 @@ type stack struct {
 // newStack creates a symbolic link in the working directory for each layer in dirs, which lists the lowest layer first.
 func newStack(dirs []string) (s stack, err error) {
 	for i, dir := range slices.Backward(dirs) {
-		if !slices.Contains(dirs[i+1:], dir) { // overlayfs rejects a repeated layer, which its upper copy hides anyway
+		if !slices.Contains(dirs[i+1:], dir) { // overlayfs rejects a repeated layer, and the upper copy hides the lower one anyway
 			s.layers = append(s.layers, strconv.Itoa(i))
 			err = cmp.Or(err, os.Symlink(dir, strconv.Itoa(i)))
 		}

@@ -32,7 +32,7 @@ func BenchmarkChangeOwners(b *testing.B) {
 			must(os.WriteFile(filepath.Join(dir, fmt.Sprint(f)), []byte("content"), 0o644))
 		}
 	}
-	ids := idMap{host: tenantID, first: subordinate}
+	ids := idMap{laneID: tenantID, firstSubordinate: subordinate}
 	var dir string
 	var before, after unix.Rusage
 	must(unix.Getrusage(unix.RUSAGE_SELF, &before))

@@ -25,7 +25,7 @@ const (
 
 // Config describes a lane's image and user.
 type Config struct {
-	// Layers are directories in the format of overlayfs, lowest first. SIF replaces them.
+	// Layers are directories in the format of overlayfs, lowest first. If SIF is set, it is used instead.
 	Layers []string
 	SIF    *SIF
 	// Dir is created for the writable layers. It must be reachable only by root.
@@ -34,7 +34,7 @@ type Config struct {
 	Host *process.Credential
 	// SubordinateIDs is the first of the host's IDs for the image's other users and groups.
 	SubordinateIDs int
-	// User is as in a Dockerfile.
+	// User has the format of a Dockerfile's USER instruction.
 	User string
 	// HostUser overrides User: the ranks keep the IDs of Host, and cannot change them. They own root's files in the
 	// image, and can access all other files. Name and Home are used for their entry in /etc/passwd.

@@ -33,10 +33,10 @@ var inputErrors = []unix.Errno{
 // Main builds a container's mount namespace, and holds it open until the keeper closes the connection. It runs as the
 // lane's user, with capabilities only in the lane's user namespace.
 func Main() int {
-	var o setupRequest
-	err := json.NewDecoder(os.Stdin).Decode(&o)
+	var request setupRequest
+	err := json.NewDecoder(os.Stdin).Decode(&request)
 	if err == nil {
-		err = o.build()
+		err = request.build()
 	}
 	switch input, isInput := errors.AsType[*InputError](err); {
 	case err == nil:
@@ -51,7 +51,7 @@ func Main() int {
 	return 0
 }
 
-func blameInput(err error) error {
+func asInputError(err error) error {
 	for _, errno := range inputErrors {
 		if errors.Is(err, errno) {
 			return &InputError{err.Error(), errno}
@@ -60,7 +60,7 @@ func blameInput(err error) error {
 	return err
 }
 
-// mount is a bind whose source is open.
+// mount is a Bind whose source has been opened.
 type mount struct {
 	Bind
 	source *os.File
@@ -68,20 +68,20 @@ type mount struct {
 
 // build sets up the container's file system. It opens everything that it needs from the host before it changes the
 // root, so the image's symbolic links cannot lead out of the container.
-func (o setupRequest) build() error {
-	var passed []mount
-	for i, target := range slices.Concat([]string{"/"}, o.SharedDirs, o.HostDirs) {
+func (request setupRequest) build() error {
+	var inherited []mount
+	for i, target := range slices.Concat([]string{"/"}, request.SharedDirs, request.HostDirs) {
 		unix.CloseOnExec(rootFD + i)
-		passed = append(passed, mount{Bind{Source: target, Target: target}, os.NewFile(uintptr(rootFD+i), target)})
+		inherited = append(inherited, mount{Bind{Source: target, Target: target}, os.NewFile(uintptr(rootFD+i), target)})
 	}
-	root := passed[0]
-	shared := passed[1 : 1+len(o.SharedDirs)]
-	hostDirs := passed[1+len(o.SharedDirs):]
-	kept := make(map[string]fs.FileInfo)
-	for _, path := range o.Keep {
-		kept[path], _ = os.Stat(path)
+	root := inherited[0]
+	shared := inherited[1 : 1+len(request.SharedDirs)]
+	hostDirs := inherited[1+len(request.SharedDirs):]
+	mustStayVisible := make(map[string]fs.FileInfo)
+	for _, path := range request.Keep {
+		mustStayVisible[path], _ = os.Stat(path)
 	}
-	for _, dir := range o.Share {
+	for _, dir := range request.Share {
 		if f, err := os.OpenFile(dir, unix.O_DIRECTORY|unix.O_NOFOLLOW, 0); err == nil {
 			_ = f.Chmod(0o777) // a directory that the user does not own is already writable
 			_ = f.Close()
@@ -91,16 +91,16 @@ func (o setupRequest) build() error {
 	for _, path := range []string{"/etc/hostname", "/etc/hosts", "/etc/resolv.conf"} {
 		copies[path], _ = os.ReadFile(path)
 	}
-	if zone, err := os.ReadFile("/etc/localtime"); err == nil && o.HostUser { // as under Apptainer
+	if zone, err := os.ReadFile("/etc/localtime"); err == nil && request.HostUser { // as under Apptainer
 		copies["/etc/localtime"] = zone
 	}
-	driver := findDriver(o.HostUser)
+	driver := findDriver(request.HostUser)
 	nccl := findNCCLConfig()
 	system, err := openSources([]Bind{{Source: "/dev", Target: "/dev"}, {Source: "/proc", Target: "/proc"}})
 	if err != nil {
 		return err
 	}
-	ofGPUs, err := openSources(slices.Concat(driver.binds(), nccl.binds()))
+	gpuMounts, err := openSources(slices.Concat(driver.binds(), nccl.binds()))
 	if err != nil {
 		return err
 	}
@@ -108,7 +108,7 @@ func (o setupRequest) build() error {
 	if err != nil {
 		return fmt.Errorf("open the lane's cgroups: %w", err)
 	}
-	binds, err := o.openBinds(hostDirs)
+	binds, err := request.openBinds(hostDirs)
 	if err != nil {
 		return err
 	}
@@ -117,16 +117,16 @@ func (o setupRequest) build() error {
 	}
 	unix.Umask(0o022)
 	for _, step := range []func() error{
-		func() error { return o.writeFiles(copies) },
-		func() error { return attachAll(slices.Concat(system, shared, ofGPUs)) },
+		func() error { return request.writeFiles(copies) },
+		func() error { return attachAll(slices.Concat(system, shared, gpuMounts)) },
 		cgroups.install,
 		driver.install,
 		nccl.install,
 		func() error { return attachAll(binds) },
-		func() error { return o.check(kept) },
+		func() error { return request.validate(mustStayVisible) },
 	} {
 		if err := step(); err != nil {
-			return blameInput(err)
+			return asInputError(err)
 		}
 	}
 	return nil
@@ -135,7 +135,7 @@ func (o setupRequest) build() error {
 func (b Bind) open() (mount, error) {
 	if b.Create && !exists(b.Source) {
 		if err := os.MkdirAll(b.Source, 0o755); err != nil {
-			return mount{}, blameInput(fmt.Errorf("mount %s: the tenant's user cannot reach or create it on this node: %w", b.Source, err))
+			return mount{}, asInputError(fmt.Errorf("mount %s: the tenant's user cannot reach or create it on this node: %w", b.Source, err))
 		}
 	}
 	source, err := clone(b.Source)
@@ -143,7 +143,7 @@ func (b Bind) open() (mount, error) {
 		err = fmt.Errorf("%w: the ranks' user must be able to enter all directories above it", err)
 	}
 	if b.Create {
-		err = blameInput(err)
+		err = asInputError(err)
 	}
 	return mount{b, source}, err
 }
@@ -160,17 +160,17 @@ func openSources(binds []Bind) (mounts []mount, err error) {
 
 // openBinds opens the bind sources in the lane's view, then restores the host's temporary directories, and opens the
 // remaining sources.
-func (o setupRequest) openBinds(hostDirs []mount) ([]mount, error) {
-	mounts, err := openSources(o.Binds)
+func (request setupRequest) openBinds(hostDirs []mount) ([]mount, error) {
+	mounts, err := openSources(request.Binds)
 	for _, dir := range hostDirs {
 		err = cmp.Or(err, attach(dir.source, dir.Target))
 	}
-	for _, dir := range o.Hide {
+	for _, dir := range request.Hide {
 		if exists(dir) {
 			err = cmp.Or(err, unix.Mount("tmpfs", dir, "tmpfs", unix.MS_RDONLY, ""))
 		}
 	}
-	for i, b := range o.Binds {
+	for i, b := range request.Binds {
 		if b.OfHost && err == nil {
 			mounts[i], err = b.open()
 		}
@@ -193,12 +193,12 @@ func changeRoot(root *os.File) error {
 }
 
 // writeFiles adds the files that programs expect on any system.
-func (o setupRequest) writeFiles(files map[string][]byte) error {
+func (request setupRequest) writeFiles(files map[string][]byte) error {
 	err := os.MkdirAll("/etc", 0o755)
 	for path, content := range files {
 		err = cmp.Or(err, os.RemoveAll(path), os.WriteFile(path, content, 0o644))
 	}
-	for path, entry := range o.Entries {
+	for path, entry := range request.Entries {
 		err = cmp.Or(err, appendLines(path, entry))
 	}
 	for _, dir := range tempDirs {
@@ -208,7 +208,7 @@ func (o setupRequest) writeFiles(files map[string][]byte) error {
 	}
 	// Errors are ignored: most images already have these, and most programs need neither.
 	_ = os.Symlink("/proc/mounts", "/etc/mtab")
-	_ = os.MkdirAll(o.Home, 0o755)
+	_ = os.MkdirAll(request.Home, 0o755)
 	return err
 }
 
@@ -247,24 +247,24 @@ func (m mount) attach() error {
 	return err
 }
 
-// check detects the errors that no retry would fix.
-func (o setupRequest) check(kept map[string]fs.FileInfo) error {
-	for path, outside := range kept {
+// validate checks the finished container for the errors that no retry would fix.
+func (request setupRequest) validate(mustStayVisible map[string]fs.FileInfo) error {
+	for path, outside := range mustStayVisible {
 		if inside, _ := os.Stat(path); outside != nil && !os.SameFile(outside, inside) {
 			return &InputError{Message: fmt.Sprintf("a mount would hide %s; choose another destination", path)}
 		}
 	}
-	if err := os.MkdirAll(o.Dir, 0o755); err != nil {
+	if err := os.MkdirAll(request.Dir, 0o755); err != nil {
 		return fmt.Errorf("create the working directory: %w", err)
 	}
-	if err := cmp.Or(os.Chdir(o.Dir), os.Setenv("PATH", cmp.Or(o.SearchPath, process.DefaultPath))); err != nil {
+	if err := cmp.Or(os.Chdir(request.Dir), os.Setenv("PATH", cmp.Or(request.SearchPath, process.DefaultPath))); err != nil {
 		return err
 	}
-	switch _, err := exec.LookPath(o.Program); {
+	switch _, err := exec.LookPath(request.Program); {
 	case errors.Is(err, exec.ErrNotFound):
-		return &InputError{fmt.Sprintf("command %q is not in the container's PATH (%s): name the program by its path, and put its arguments in args", o.Program, o.SearchPath), unix.ENOENT}
+		return &InputError{fmt.Sprintf("command %q is not in the container's PATH (%s): name the program by its path, and put its arguments in args", request.Program, request.SearchPath), unix.ENOENT}
 	case err != nil && !errors.Is(err, exec.ErrDot):
-		return fmt.Errorf("command %q in the container: %w", o.Program, errors.Unwrap(err))
+		return fmt.Errorf("command %q in the container: %w", request.Program, errors.Unwrap(err))
 	}
 	return nil
 }

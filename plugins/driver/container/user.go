@@ -30,13 +30,13 @@ type identity struct {
 	host       process.Credential
 	uids, gids idMap
 	home       string
-	// entries are the lines that the image's /etc/passwd and /etc/group lack, by file.
-	entries map[string]string
+	// missingEntries holds the lines that the image's /etc/passwd and /etc/group lack, keyed by file.
+	missingEntries map[string]string
 }
 
 // findUser resolves Config.User in an image's root directory.
 func findUser(root string, c Config) (identity, error) {
-	id := identity{host: *cmp.Or(c.Host, &process.Credential{}), entries: make(map[string]string)}
+	id := identity{host: *cmp.Or(c.Host, &process.Credential{}), missingEntries: make(map[string]string)}
 	passwd := readInRoot(root, "/etc/passwd")
 	group := readInRoot(root, "/etc/group")
 	inside := &user.ExecUser{Uid: id.host.UID, Gid: id.host.GID, Home: c.Home}
@@ -50,11 +50,11 @@ func findUser(root string, c Config) (identity, error) {
 		}
 		owner = inside
 	}
-	id.uids = idMap{owner: fileID(owner.Uid), inside: inside.Uid, host: id.host.UID, first: c.SubordinateIDs}
-	id.gids = idMap{owner: fileID(owner.Gid), inside: inside.Gid, host: id.host.GID, first: c.SubordinateIDs}
+	id.uids = idMap{fileOwner: fileID(owner.Uid), containerID: inside.Uid, laneID: id.host.UID, firstSubordinate: c.SubordinateIDs}
+	id.gids = idMap{fileOwner: fileID(owner.Gid), containerID: inside.Gid, laneID: id.host.GID, firstSubordinate: c.SubordinateIDs}
 	for _, gid := range id.host.Groups { // otherwise chgrp, and chown in a team's setgid directory, would fail
-		if gid != id.host.GID && gid < gang.FirstSubordinateID && len(id.gids.same) < maxHostGroups {
-			id.gids.same = append(id.gids.same, gid)
+		if gid != id.host.GID && gid < gang.FirstSubordinateID && len(id.gids.unchanged) < maxHostGroups {
+			id.gids.unchanged = append(id.gids.unchanged, gid)
 		}
 	}
 	id.home = inside.Home
@@ -71,10 +71,10 @@ func findUser(root string, c Config) (identity, error) {
 	}
 	// PyTorch and Open MPI fail for a user without a name.
 	if found, _ := user.ParsePasswdFilter(strings.NewReader(passwd), func(u user.User) bool { return u.Uid == inside.Uid }); len(found) == 0 {
-		id.entries["/etc/passwd"] = fmt.Sprintf("%s:x:%d:%d::%s:/bin/sh", name, inside.Uid, inside.Gid, inside.Home)
+		id.missingEntries["/etc/passwd"] = fmt.Sprintf("%s:x:%d:%d::%s:/bin/sh", name, inside.Uid, inside.Gid, inside.Home)
 	}
 	if found, _ := user.ParseGroupFilter(strings.NewReader(group), func(g user.Group) bool { return g.Gid == inside.Gid }); len(found) == 0 {
-		id.entries["/etc/group"] = fmt.Sprintf("%s:x:%d:", name, inside.Gid)
+		id.missingEntries["/etc/group"] = fmt.Sprintf("%s:x:%d:", name, inside.Gid)
 	}
 	return id, nil
 }
@@ -110,47 +110,50 @@ func fileID(id int) int {
 	return id
 }
 
-// idMap maps either user or group IDs. host is the lane's ID on the host. It owns the image's files that belong to
-// owner, and appears in the container as inside. The IDs in same map to themselves. All other IDs map to subordinate
-// IDs, starting at first.
+// idMap maps either the user IDs or the group IDs of a container to those of the host:
+//
+//   - laneID is the lane's ID on the host. It appears in the container as containerID, and it owns
+//     the image's files that belong to fileOwner.
+//   - The IDs in unchanged map to themselves.
+//   - All other IDs map to subordinate IDs, starting at firstSubordinate.
 type idMap struct {
-	owner, inside, host, first int
-	same                       []int
+	fileOwner, containerID, laneID, firstSubordinate int
+	unchanged                                        []int
 }
 
 // onHost returns the host ID for the ID of a file in the image.
 func (m idMap) onHost(id int) int {
 	id = fileID(id)
 	switch {
-	case id == m.owner:
-		return m.host
-	case slices.Contains(m.same, id):
+	case id == m.fileOwner:
+		return m.laneID
+	case slices.Contains(m.unchanged, id):
 		return id
 	}
-	return m.first + id
+	return m.firstSubordinate + id
 }
 
 // forFiles returns the ID map for the layers' mounts, in the format of user_namespaces(7).
 func (m idMap) forFiles() string {
-	m.inside = m.owner
+	m.containerID = m.fileOwner
 	return m.forProcesses()
 }
 
-// forProcesses returns the ID map for the container's processes. It equals forFiles with owner and inside exchanged.
+// forProcesses returns the ID map for the container's processes. It equals forFiles with fileOwner and containerID exchanged.
 func (m idMap) forProcesses() string {
 	var text strings.Builder
 	next := 0
-	for _, id := range slices.Compact(slices.Sorted(slices.Values(append([]int{m.owner, m.inside, gang.SubordinateIDs}, m.same...)))) {
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(append([]int{m.fileOwner, m.containerID, gang.SubordinateIDs}, m.unchanged...)))) {
 		if next < id && id <= gang.SubordinateIDs {
-			fmt.Fprintln(&text, next, m.first+next, id-next)
+			fmt.Fprintln(&text, next, m.firstSubordinate+next, id-next)
 		}
 		next = id + 1
 		switch {
-		case id == m.inside:
-			fmt.Fprintln(&text, id, m.host, 1)
-		case id == m.owner && m.inside < gang.SubordinateIDs:
-			fmt.Fprintln(&text, id, m.onHost(m.inside), 1)
-		case id != m.owner && slices.Contains(m.same, id):
+		case id == m.containerID:
+			fmt.Fprintln(&text, id, m.laneID, 1)
+		case id == m.fileOwner && m.containerID < gang.SubordinateIDs:
+			fmt.Fprintln(&text, id, m.onHost(m.containerID), 1)
+		case id != m.fileOwner && slices.Contains(m.unchanged, id):
 			fmt.Fprintln(&text, id, id, 1)
 		}
 	}

@@ -17,8 +17,9 @@ import (
 const (
 	// sampleInterval is short, because a program that fills the disk often deletes its files as it fails.
 	sampleInterval = 100 * time.Millisecond
-	// settleTime is how long a volume must have enough space before the pressure ends. It is also how long the
-	// monitor waits for an offender's space to be freed before it names another offender.
+	// settleTime is how long a volume must have enough space before the pressure ends. The offender is the lane that
+	// has filled the disk. The monitor also waits this long for an offender's space to be freed before it names
+	// another offender.
 	settleTime = 10 * time.Second
 	// measureLimit limits the duration of one measurement of the lanes, and the pause after it.
 	measureLimit = time.Minute
@@ -29,7 +30,8 @@ type Monitor struct {
 	dir    atomic.Pointer[string]
 	report atomic.Pointer[linkpb.DiskPressure]
 
-	// Only Run uses these.
+	// Only Run uses these fields. They hold when space was last short, and the latest offender with the time at which
+	// it was named.
 	shortAt, offenderAt time.Time
 	offender            string
 }
@@ -70,7 +72,7 @@ func (m *Monitor) Run(ctx context.Context, stateDir string, minFreeMiB *int64, r
 // sample checks the volume once, and publishes the result. It reports whether it measured the lanes.
 func (m *Monitor) sample(ctx context.Context, now time.Time, v Volume, stateDir string, reclaim func(), publish func(*linkpb.DiskPressure)) bool {
 	last := m.Report()
-	isShort := func(l level) bool { return l.low() || last != nil && l.free < l.enough() }
+	isShort := func(l level) bool { return l.isLow() || last != nil && l.free < l.recoveryThreshold() }
 	if _, short := v.find(isShort); short {
 		reclaim()
 	}

@@ -40,7 +40,7 @@ type level struct {
 	inodes               bool
 }
 
-func (l level) of(s allocdir.Space) int64 {
+func (l level) amountIn(s allocdir.Space) int64 {
 	if l.inodes {
 		return s.Inodes
 	}
@@ -54,10 +54,11 @@ func (l level) format(n int64) string {
 	return weights.FormatBytes(n)
 }
 
-// enough returns the free amount at which the pressure ends. The margin above the minimum keeps a node from flapping.
-func (l level) enough() int64 { return l.minimum + l.minimum/4 }
+// recoveryThreshold returns the free amount at which the pressure ends. The margin above the minimum keeps a node
+// from flapping.
+func (l level) recoveryThreshold() int64 { return l.minimum + l.minimum/4 }
 
-func (l level) low() bool { return l.free < l.minimum }
+func (l level) isLow() bool { return l.free < l.minimum }
 
 // levels returns the levels of bytes and inodes. A level that the file system does not report is never low.
 func (v Volume) levels() [2]level {
@@ -74,14 +75,14 @@ func (v Volume) levels() [2]level {
 	return [2]level{bytes, {total: clamp(fs.Files), free: clamp(fs.Ffree), minimum: min(clamp(fs.Files)/10, defaultMinInodes), inodes: true}}
 }
 
-// find returns a level that matches, preferably a low one.
-func (v Volume) find(is func(level) bool) (level, bool) {
+// find returns a level for which match is true, preferably one that is below its minimum.
+func (v Volume) find(match func(level) bool) (level, bool) {
 	levels := v.levels()
-	if !levels[0].low() {
+	if !levels[0].isLow() {
 		slices.Reverse(levels[:])
 	}
 	for _, l := range levels {
-		if is(l) {
+		if match(l) {
 			return l, true
 		}
 	}
@@ -95,23 +96,23 @@ func (v Volume) Free() allocdir.Space {
 }
 
 // Reserve returns how many bytes a cache must leave free.
-func (v Volume) Reserve() int64 { return v.levels()[0].enough() }
+func (v Volume) Reserve() int64 { return v.levels()[0].recoveryThreshold() }
 
 // Low reports whether free bytes or inodes are below their minimum.
 func (v Volume) Low() bool {
-	_, low := v.find(level.low)
+	_, low := v.find(level.isLow)
 	return low
 }
 
 func (v Volume) report(l level) *linkpb.DiskPressure {
-	problem := fmt.Sprintf("disk pressure: %s has %s of %s free, and needs %s", v.Dir, l.format(l.free), l.format(l.total), l.format(l.enough()))
+	problem := fmt.Sprintf("disk pressure: %s has %s of %s free, and needs %s", v.Dir, l.format(l.free), l.format(l.total), l.format(l.recoveryThreshold()))
 	return &linkpb.DiskPressure{Problem: strings.ToValidUTF8(problem, "?")}
 }
 
 // Examine measures the lanes in stateDir, and returns a report. It stops measuring when ctx ends. It returns nil
 // unless the volume is low.
 func (v Volume) Examine(ctx context.Context, stateDir string) *linkpb.DiskPressure {
-	if l, low := v.find(level.low); low {
+	if l, low := v.find(level.isLow); low {
 		return v.examine(ctx, l, stateDir)
 	}
 	return nil
@@ -119,15 +120,15 @@ func (v Volume) Examine(ctx context.Context, stateDir string) *linkpb.DiskPressu
 
 func (v Volume) examine(ctx context.Context, l level, stateDir string) *linkpb.DiskPressure {
 	report := v.report(l)
-	users, deferred := measure(ctx, stateDir)
-	if l.of(deferred) > 0 {
-		report.Problem += "; failed uploads of files and logs hold " + l.format(l.of(deferred))
+	consumers, failedUploads := measure(ctx, stateDir)
+	if l.amountIn(failedUploads) > 0 {
+		report.Problem += "; failed uploads of files and logs hold " + l.format(l.amountIn(failedUploads))
 	}
-	if u, offends := l.findOffender(users); l.of(u.used) > 0 {
+	if u, offends := l.findOffender(consumers); l.amountIn(u.used) > 0 {
 		// If space was freed meanwhile, the measurement may have missed the lane that had it.
 		report.Lane = u.lane
-		report.Use = l.format(l.of(u.used))
-		report.Offender = offends && l.low() && v.Low()
+		report.Use = l.format(l.amountIn(u.used))
+		report.Offender = offends && l.isLow() && v.Low()
 		if !l.inodes && u.disk.ReservedBytes > 0 {
 			report.Use += ", with an ephemeral_disk of " + l.format(u.disk.ReservedBytes)
 		}
@@ -142,29 +143,32 @@ type consumer struct {
 	used allocdir.Space
 }
 
-// measure walks all lanes concurrently, so that a lane with many files does not hide the others. Deferred uploads do
-// not count as a consumer: they can stay for days, and would shield every smaller lane that fills the disk.
-func measure(ctx context.Context, stateDir string) (users []*consumer, deferred allocdir.Space) {
+// measure measures the space that each lane and the spool use. It walks all lanes concurrently, so that a lane with
+// many files does not hide the others.
+//
+// Failed uploads are returned separately, and do not count as a consumer. They can stay for days, and as the largest
+// consumer they would keep any smaller lane that fills the disk from being named.
+func measure(ctx context.Context, stateDir string) (consumers []*consumer, failedUploads allocdir.Space) {
 	var walks sync.WaitGroup
 	defer walks.Wait()
 	spooled := new(consumer)
-	users = []*consumer{spooled}
+	consumers = []*consumer{spooled}
 	dirs, _ := lane.List(stateDir) // the self-check reports an unreadable directory
 	for _, dir := range dirs {
 		if cfg, err := dir.Config(); err == nil {
 			u := &consumer{lane: cfg.Lane, disk: cfg.Disk}
-			users = append(users, u)
+			consumers = append(consumers, u)
 			walks.Go(func() { u.used = allocdir.Measure(ctx, string(cfg.AllocDir), pidsOf(dir)) })
 		}
 	}
 	for _, dir := range spool.Deferred(stateDir) {
 		used := allocdir.Measure(ctx, dir, nil)
-		deferred.Bytes = deferred.Bytes + used.Bytes
-		deferred.Inodes = deferred.Inodes + used.Inodes
+		failedUploads.Bytes = failedUploads.Bytes + used.Bytes
+		failedUploads.Inodes = failedUploads.Inodes + used.Inodes
 	}
-	all := allocdir.Measure(ctx, spool.Dir(stateDir), nil)
-	spooled.used = allocdir.Space{Bytes: max(0, all.Bytes-deferred.Bytes), Inodes: max(0, all.Inodes-deferred.Inodes)}
-	return users, deferred
+	spoolTotal := allocdir.Measure(ctx, spool.Dir(stateDir), nil)
+	spooled.used = allocdir.Space{Bytes: max(0, spoolTotal.Bytes-failedUploads.Bytes), Inodes: max(0, spoolTotal.Inodes-failedUploads.Inodes)}
+	return consumers, failedUploads
 }
 
 // pidsOf returns the processes of a lane. They include the keeper, which stages results in deleted files.
@@ -174,8 +178,8 @@ func pidsOf(dir lane.Dir) []int {
 		return nil
 	}
 	pids := []int{k.PID}
-	below, _ := process.Descendants(k.PID)
-	for _, s := range below {
+	descendants, _ := process.Descendants(k.PID)
+	for _, s := range descendants {
 		pids = append(pids, s.PID)
 	}
 	return pids
@@ -184,26 +188,31 @@ func pidsOf(dir lane.Dir) []int {
 // excess returns how much a consumer uses beyond its reservation. A reservation that the volume could never honor is ignored.
 func (l level) excess(u *consumer) int64 {
 	if l.inodes || u.disk.ReservedBytes > l.total-l.minimum {
-		return l.of(u.used)
+		return l.amountIn(u.used)
 	}
 	return u.used.Bytes - u.disk.ReservedBytes
 }
 
-// findOffender returns the offender, or else the largest consumer. The offender is the lane that exceeds its
-// reservation the most, on two conditions. It must use at least as much as the minimum of free space. And the lanes
-// that exceed their reservations must together use half of the space that the volume has lost since they started,
-// because otherwise something else has filled the disk. A lane whose reservation is unknown is never the offender.
-func (l level) findOffender(users []*consumer) (u *consumer, offends bool) {
-	var held, freeBefore int64
-	for _, u := range users {
+// findOffender returns the offender, which is the lane that has filled the disk. If there is none, it returns the
+// largest consumer and false.
+//
+// The offender is the lane that exceeds its reservation the most, provided that all of these hold:
+//
+//   - Its reservation is known.
+//   - It uses at least as much as the minimum of free space.
+//   - The lanes that exceed their reservations together use half of the space that the volume has
+//     lost since they started. Otherwise something else has filled the disk.
+func (l level) findOffender(consumers []*consumer) (u *consumer, offends bool) {
+	var usedByExceeders, freeBefore int64
+	for _, u := range consumers {
 		if u.lane != "" && l.excess(u) > 0 {
-			held = held + l.of(u.used)
-			freeBefore = max(freeBefore, l.of(u.disk.FreeAtStart))
+			usedByExceeders = usedByExceeders + l.amountIn(u.used)
+			freeBefore = max(freeBefore, l.amountIn(u.disk.FreeAtStart))
 		}
 	}
-	u = slices.MaxFunc(users, func(a, b *consumer) int { return cmp.Compare(l.excess(a), l.excess(b)) })
-	if u.disk.ReservedBytes > 0 && l.excess(u) > 0 && l.of(u.used) >= l.minimum && held >= (freeBefore-l.free)/2 {
+	u = slices.MaxFunc(consumers, func(a, b *consumer) int { return cmp.Compare(l.excess(a), l.excess(b)) })
+	if u.disk.ReservedBytes > 0 && l.excess(u) > 0 && l.amountIn(u.used) >= l.minimum && usedByExceeders >= (freeBefore-l.free)/2 {
 		return u, true
 	}
-	return slices.MaxFunc(users, func(a, b *consumer) int { return cmp.Compare(l.of(a.used), l.of(b.used)) }), false
+	return slices.MaxFunc(consumers, func(a, b *consumer) int { return cmp.Compare(l.amountIn(a.used), l.amountIn(b.used)) }), false
 }

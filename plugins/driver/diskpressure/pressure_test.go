@@ -29,9 +29,9 @@ func TestFindOffender(t *testing.T) {
 		return &consumer{name, lane.Disk{ReservedBytes: reserved, FreeAtStart: allocdir.Space{Bytes: freeAtStart}}, allocdir.Space{Bytes: used}}
 	}
 	for name, c := range map[string]struct {
-		users   []*consumer
-		want    string
-		offends bool
+		consumers []*consumer
+		want      string
+		offends   bool
 	}{
 		"one lane filled it":          {[]*consumer{of("a", 3*gib, standard, 900*gib), of("b", 890*gib, standard, 900*gib)}, "b", true},
 		"many lanes filled it":        {[]*consumer{of("a", 290*gib, standard, 900*gib), of("b", 310*gib, standard, 900*gib), of("c", 299*gib, standard, 900*gib)}, "b", true},
@@ -45,7 +45,7 @@ func TestFindOffender(t *testing.T) {
 		"an older agent opened it":    {[]*consumer{of("a", 899*gib, 0, 900*gib)}, "a", false},
 		"partial output is draining":  {[]*consumer{of("", 460*gib, 0, 0), of("a", 439*gib, standard, 500*gib)}, "", false},
 	} {
-		if u, offends := (level{total: 1000 * gib, free: gib, minimum: 2 * gib}).findOffender(c.users); u.lane != c.want || offends != c.offends {
+		if u, offends := (level{total: 1000 * gib, free: gib, minimum: 2 * gib}).findOffender(c.consumers); u.lane != c.want || offends != c.offends {
 			t.Errorf("%s: got %q, offends = %t", name, u.lane, offends)
 		}
 	}

@@ -45,8 +45,8 @@ func (o *output) open() bool {
 	return true
 }
 
-// drained reports whether the collector has read everything.
-func (o *output) drained() (empty bool) {
+// isDrained reports whether the collector has read everything.
+func (o *output) isDrained() (empty bool) {
 	if raw, err := o.file.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) {
 			unread, err := unix.IoctlGetInt(int(fd), unix.TIOCINQ)
@@ -58,7 +58,7 @@ func (o *output) drained() (empty bool) {
 
 // write returns once the collector has read the text, or has stalled.
 func (o *output) write(ctx context.Context, text []byte) {
-	o.stalled = o.stalled && !(o.open() && o.drained())
+	o.stalled = o.stalled && !(o.open() && o.isDrained())
 	if o.stalled || o.path == "" || o.path == os.DevNull || len(text) == 0 {
 		return
 	}
@@ -73,7 +73,7 @@ func (o *output) write(ctx context.Context, text []byte) {
 				o.close()
 			}
 		}
-		if len(text) == 0 && o.file != nil && o.drained() {
+		if len(text) == 0 && o.file != nil && o.isDrained() {
 			return
 		}
 		if retry.Sleep(ctx, outputPoll) != nil {

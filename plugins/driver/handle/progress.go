@@ -9,15 +9,17 @@ import (
 )
 
 const (
-	// keepProgress is how long an allocation's progress outlives its task, which Nomad may restart.
-	keepProgress = time.Hour
+	// progressRetention is how long an allocation's progress is kept after its task has ended, because Nomad may
+	// restart the task.
+	progressRetention = time.Hour
 	// detailInterval is the minimum time between events of one topic, such as a changing queue position.
 	detailInterval = 30 * time.Second
 	// reasonInterval is the minimum time between events of one state whose reason changes.
 	reasonInterval = 5 * time.Second
 )
 
-// progress records how much of a gang's output and events an allocation has passed on to Nomad.
+// progress records how much of a gang's output and events an allocation has passed on to Nomad. It is stored as JSON
+// under its Go field names.
 type progress struct {
 	Gang, Cursor string
 	Event        event
@@ -32,8 +34,8 @@ type event struct {
 	At             time.Time
 }
 
-// due reports whether a new message should be emitted now, given that e was the last event.
-func (e event) due(topic, message string, now time.Time) bool {
+// isDue reports whether a new message should be emitted now, given that e was the last event.
+func (e event) isDue(topic, message string, now time.Time) bool {
 	state, _, _ := strings.Cut(topic, "/")
 	lastState, _, _ := strings.Cut(e.Topic, "/")
 	switch {
@@ -51,7 +53,7 @@ func (e event) due(topic, message string, now time.Time) bool {
 // controls the task directory.
 type progressFile string
 
-func fileOf(stateDir, allocID string) progressFile {
+func progressFileOf(stateDir, allocID string) progressFile {
 	return progressFile(filepath.Join(stateDir, "handle-"+filepath.Base(allocID)+".json"))
 }
 
@@ -82,7 +84,7 @@ func (f progressFile) pruneOthers(now time.Time) {
 		if !entry.Type().IsRegular() || !strings.HasPrefix(entry.Name(), "handle-") {
 			continue
 		}
-		if info, err := entry.Info(); err == nil && now.Sub(info.ModTime()) > keepProgress {
+		if info, err := entry.Info(); err == nil && now.Sub(info.ModTime()) > progressRetention {
 			_ = os.Remove(filepath.Join(dir, entry.Name()))
 		}
 	}

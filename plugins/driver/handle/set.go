@@ -36,10 +36,10 @@ func NewSet(link Link, emit func(plugin.TaskEvent), log hclog.Logger) *Set {
 	return &Set{link: link, emit: emit, log: log, tasks: make(map[string]*Task)}
 }
 
-// Start starts a handle. It fails if the allocation has already failed: Nomad does not retry
-// that error, and further restarts could only repeat the result.
+// Start starts a handle. It returns an error if the allocation's gang has already failed. Nomad does not retry after
+// such an error, which avoids restarts that could only repeat the result.
 func (s *Set) Start(config plugin.TaskConfig, stateDir string, now time.Time) error {
-	file := fileOf(stateDir, config.AllocID)
+	file := progressFileOf(stateDir, config.AllocID)
 	if failure := file.read().Failure; failure != "" {
 		return errors.New(failure)
 	}
@@ -60,7 +60,7 @@ func (s *Set) Recover(config plugin.TaskConfig, stateDir string, startedAt time.
 		go s.link.Run(ctx)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	t := &Task{set: s, config: config, startedAt: startedAt, file: fileOf(stateDir, config.AllocID), cancel: cancel, done: make(chan struct{})}
+	t := &Task{set: s, config: config, startedAt: startedAt, file: progressFileOf(stateDir, config.AllocID), cancel: cancel, done: make(chan struct{})}
 	s.tasks[config.ID] = t
 	go t.run(ctx)
 }

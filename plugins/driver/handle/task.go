@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// A handle polls less often the longer nothing has happened.
+	// A handle's polling interval grows from minPoll to maxPoll while nothing happens.
 	minPoll = 500 * time.Millisecond
 	maxPoll = 5 * time.Second
 	// queryTimeout is longer than the leader's own timeout for a query.
@@ -53,7 +53,7 @@ func (t *Task) query(ctx context.Context, timeout time.Duration, query *linkpb.H
 	return t.set.link.Query(ctx, query)
 }
 
-func (t *Task) event(message string) {
+func (t *Task) emitEvent(message string) {
 	t.set.emit(plugin.TaskEvent{TaskID: t.config.ID, AllocID: t.config.AllocID, TaskName: t.config.Name, At: time.Now(), Message: message})
 }
 
@@ -71,7 +71,7 @@ func (t *Task) Wait(ctx context.Context) (plugin.ExitResult, error) {
 func (t *Task) Stop(ctx context.Context) {
 	if t.Status().State == plugin.TaskRunning {
 		if status, _ := t.query(ctx, stopTimeout, &linkpb.HandleQuery{Stopping: true}); status.GetMessage() != "" {
-			t.event(status.Message)
+			t.emitEvent(status.Message)
 			_ = retry.Sleep(ctx, eventDelay)
 		}
 	}
@@ -100,7 +100,7 @@ type relay struct {
 }
 
 func (r *relay) follow(ctx context.Context) plugin.ExitResult {
-	for active, pause := time.Now(), time.Duration(0); retry.Sleep(ctx, pause) == nil; {
+	for lastActivity, pause := time.Now(), time.Duration(0); retry.Sleep(ctx, pause) == nil; {
 		status, err := r.query(ctx, queryTimeout, &linkpb.HandleQuery{Gang: r.Gang, Cursor: r.Cursor, LogsStalled: r.stdout.stalled || r.stderr.stalled})
 		if errors.Is(err, context.DeadlineExceeded) {
 			status = &linkpb.HandleStatus{Topic: "unreachable", Message: "Waiting: gangd is unreachable from this node, or too old to run gangs from Nomad jobs"}
@@ -108,7 +108,7 @@ func (r *relay) follow(ctx context.Context) plugin.ExitResult {
 			status = new(linkpb.HandleStatus)
 		}
 		if r.apply(ctx, status) {
-			active = time.Now()
+			lastActivity = time.Now()
 		}
 		switch {
 		case status.Done && status.Succeeded:
@@ -119,7 +119,7 @@ func (r *relay) follow(ctx context.Context) plugin.ExitResult {
 		case status.More:
 			pause = 0
 		default:
-			pause = max(min(time.Since(active)/10, maxPoll), minPoll, time.Duration(status.RetryMillis)*time.Millisecond)
+			pause = max(min(time.Since(lastActivity)/10, maxPoll), minPoll, time.Duration(status.RetryMillis)*time.Millisecond)
 		}
 	}
 	return plugin.ExitResult{Code: 128 + int(syscall.SIGTERM), Signal: int(syscall.SIGTERM)}
@@ -131,9 +131,9 @@ func (r *relay) apply(ctx context.Context, status *linkpb.HandleStatus) bool {
 	before := r.progress
 	r.stdout.write(ctx, status.Stdout)
 	r.stderr.write(ctx, status.Stderr)
-	if r.Event.due(status.Topic, status.Message, now) {
+	if r.Event.isDue(status.Topic, status.Message, now) {
 		r.Event = event{status.Topic, status.Message, now}
-		r.event(status.Message)
+		r.emitEvent(status.Message)
 		// The message also goes to the log, because Nomad keeps only ten events.
 		r.stderr.write(ctx, fmt.Appendf(nil, "gangd  | %s %s\n", now.UTC().Format(time.RFC3339), status.Message))
 	}
@@ -144,7 +144,7 @@ func (r *relay) apply(ctx context.Context, status *linkpb.HandleStatus) bool {
 	if status.Done && !status.Succeeded {
 		r.Failure = status.Message
 	}
-	if r.progress != before || now.Sub(r.Saved) > keepProgress/4 {
+	if r.progress != before || now.Sub(r.Saved) > progressRetention/4 {
 		r.Saved = now
 		if err := r.file.write(r.progress); err != nil {
 			r.set.log.Debug("failed to save a handle's progress; a restart would repeat its output", "error", err)

@@ -28,8 +28,8 @@ const (
 	maxControlConns = 64
 	requestTimeout  = 5 * time.Second
 	maxRequestBytes = 1 << 20
-	// execLimit is the timeout of a command whose request sets none.
-	execLimit = 10 * time.Minute
+	// maxExecTimeout is the default and the maximum timeout of a command that Nomad runs in the lane.
+	maxExecTimeout = 10 * time.Minute
 )
 
 // listenControl opens the lane's control socket, which only this user can access.
@@ -105,14 +105,14 @@ func (k *keeper) serveRequest(ctx context.Context, conn net.Conn) {
 		k.journal.follow(ctx, func(e lane.Event) error { return send(lane.Reply{Event: &e}) })
 		return
 	}
-	reply, err := k.reply(ctx, request)
+	reply, err := k.handleRequest(ctx, request)
 	if err != nil {
 		reply.Error = err.Error()
 	}
 	send(reply)
 }
 
-func (k *keeper) reply(ctx context.Context, r lane.Request) (lane.Reply, error) {
+func (k *keeper) handleRequest(ctx context.Context, r lane.Request) (lane.Reply, error) {
 	switch r.Op {
 	case lane.OpStatus:
 		status := k.status()
@@ -131,15 +131,15 @@ func (k *keeper) reply(ctx context.Context, r lane.Request) (lane.Reply, error) 
 	case lane.OpStop:
 		return lane.Reply{}, k.stop(r)
 	case lane.OpSignal:
-		s, err := signalOf(r.Signal)
+		s, err := parseSignal(r.Signal)
 		if err != nil {
 			return lane.Reply{}, err
 		}
 		return lane.Reply{}, k.ranks.signal(s)
 	case lane.OpUsage:
-		return lane.Reply{Usage: usageOf(k.ranks.started())}, nil
+		return lane.Reply{Usage: usageOf(k.ranks.lanePIDs())}, nil
 	case lane.OpExec:
-		if !k.admitted() { // any job can start a keeper, and Nomad's script checks would run as root
+		if !k.isAdmitted() { // without this check, any Nomad job could start a keeper and run script checks as root
 			return lane.Reply{}, errors.New("gangd has not admitted this lane")
 		}
 		k.resetter.scripts.RLock()
@@ -157,7 +157,7 @@ func (k *keeper) reply(ctx context.Context, r lane.Request) (lane.Reply, error) 
 	return lane.Reply{}, fmt.Errorf("unknown request %q: this keeper is older than its driver plugin", r.Op)
 }
 
-func (k *keeper) admitted() bool {
+func (k *keeper) isAdmitted() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.wasAdmitted
@@ -166,7 +166,7 @@ func (k *keeper) admitted() bool {
 func (k *keeper) stop(r lane.Request) error {
 	e := machine.Stopped{ByNomad: true, Reason: cmp.Or(r.Reason, "Nomad stopped the task"), Grace: min(k.cfg.KillGrace, r.Timeout), Signal: syscall.SIGTERM}
 	if r.Signal != "" {
-		s, err := signalOf(r.Signal)
+		s, err := parseSignal(r.Signal)
 		if err != nil {
 			return err
 		}
@@ -176,7 +176,7 @@ func (k *keeper) stop(r lane.Request) error {
 	return nil
 }
 
-func signalOf(name string) (syscall.Signal, error) {
+func parseSignal(name string) (syscall.Signal, error) {
 	upper := strings.ToUpper(name)
 	if !strings.HasPrefix(upper, "SIG") {
 		upper = "SIG" + upper
@@ -196,10 +196,10 @@ func usageOf(pids []int) (usage []lane.Usage) {
 	return usage
 }
 
-// exec runs a command alongside the ranks.
+// exec runs a command for Nomad, such as a script check, alongside the ranks. It waits for the command, and returns its output.
 func (r *ranks) exec(ctx context.Context, command process.Command, timeout time.Duration) (*lane.Exec, error) {
-	if timeout <= 0 || timeout > execLimit {
-		timeout = execLimit
+	if timeout <= 0 || timeout > maxExecTimeout {
+		timeout = maxExecTimeout
 	}
 	files, err := openExecFiles(false)
 	if err != nil {
@@ -224,7 +224,7 @@ func (r *ranks) exec(ctx context.Context, command process.Command, timeout time.
 		<-child.Done()
 		return nil, fmt.Errorf("%s timed out after %v and was killed", filepath.Base(command.Path), timeout)
 	}
-	files.finish()
+	files.limitDrain()
 	output.Wait()
 	if max(len(result.Stdout), len(result.Stderr)) == lane.MaxExecOutput {
 		result.Stderr = fmt.Appendf(result.Stderr, "\nthe gang driver keeps only the first %d bytes of output: use gangd exec\n", lane.MaxExecOutput)
@@ -235,7 +235,7 @@ func (r *ranks) exec(ctx context.Context, command process.Command, timeout time.
 }
 
 func (r *ranks) startCommand(c process.Command, stdout, stderr *os.File) (*process.Child, error) {
-	reached, err := r.spawner.Prepare(c)
+	prepared, err := r.spawner.Prepare(c)
 	if err != nil {
 		return nil, err
 	}
@@ -244,7 +244,7 @@ func (r *ranks) startCommand(c process.Command, stdout, stderr *os.File) (*proce
 	if r.endGrace != nil {
 		return nil, errEnding
 	}
-	return reached.Start(stdout, stderr)
+	return prepared.Start(stdout, stderr)
 }
 
 // capture returns the start of a command's output, and discards the rest.

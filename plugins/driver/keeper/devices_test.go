@@ -116,11 +116,11 @@ func runShell(t *testing.T, dir, script string) string {
 	}
 	defer r.Close()
 	command := process.Command{Path: "/bin/sh", Argv: []string{"sh", "-ec", script}, Dir: dir, Env: []string{"PATH=" + process.DefaultPath}}
-	reached, err := theSpawner(t).Prepare(command)
+	prepared, err := theSpawner(t).Prepare(command)
 	if err != nil {
 		t.Fatal(err)
 	}
-	child, err := reached.Start(w, w)
+	child, err := prepared.Start(w, w)
 	w.Close()
 	if err != nil {
 		t.Fatal(err)

@@ -14,9 +14,11 @@ import (
 // examineLimit limits how long measuring a full disk delays the report of a failure.
 const examineLimit = 5 * time.Second
 
-// reportDiskPressure reports a full disk to the leader before the actions report a failure. It must be called before
-// the actions are performed, because they delete the run's files, and the driver plugin's next sample might then find
-// the disk empty.
+// reportDiskPressure checks the disk if one of the actions reports a failure. If the disk is full, it reports that to
+// the leader first.
+//
+// It must be called before the actions are performed. They delete the run's files, so the driver plugin's next sample
+// might find free space again.
 func (k *keeper) reportDiskPressure(ctx context.Context, now time.Time, actions []machine.Action) {
 	if k.cfg.AllocDir == "" || !slices.ContainsFunc(actions, reportsFailure) {
 		return

@@ -26,31 +26,31 @@ const (
 	stuckLogInterval = 10 * time.Second
 )
 
-// end signals the lane's processes, and kills them after grace. A later call can only shorten the grace period. No
-// rank can start afterwards. The gone function of the first call is called when no process is left.
-func (r *ranks) end(ctx context.Context, signal syscall.Signal, grace time.Duration, gone func()) {
+// terminate signals the lane's processes, and kills them after grace. No rank can start afterwards. The first call's
+// onGone runs when no process is left. A later call can only shorten the grace period.
+func (r *ranks) terminate(ctx context.Context, signal syscall.Signal, grace time.Duration, onGone func()) {
 	var graceful context.Context
 	r.mu.Lock()
 	if r.endGrace == nil {
 		graceful, r.endGrace = context.WithTimeout(context.Background(), grace)
-		r.dead = deadOf(r.children)
+		r.exitedBeforeClose = exitedByRank(r.children)
 	} else {
 		time.AfterFunc(grace, r.endGrace)
 	}
 	r.mu.Unlock()
 	signal = cmp.Or(signal, syscall.SIGTERM)
-	r.spawns.close(signal)
+	r.extraCommands.close(signal)
 	if grace > 0 {
 		r.broadcast(runner.Drain{}) // no run will follow
 		r.requestStop(signal, r.endGrace)
 	}
 	if graceful != nil {
-		go r.terminate(ctx, graceful, gone)
+		go r.awaitTermination(ctx, graceful, onGone)
 	}
 }
 
-// deadOf returns, by local rank, whether each process has exited, even if that has not been reported yet.
-func deadOf(children map[int]*process.Child) map[int]bool {
+// exitedByRank reports for each local rank whether its process has exited, even if the Exited event has not been posted yet.
+func exitedByRank(children map[int]*process.Child) map[int]bool {
 	dead := make(map[int]bool)
 	for local, child := range children {
 		stat, err := process.Read(child.PID)
@@ -64,7 +64,7 @@ func (r *ranks) exitedRanks() []int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var exited []int
-	for local, dead := range deadOf(r.children) {
+	for local, dead := range exitedByRank(r.children) {
 		if dead {
 			exited = append(exited, local)
 		}
@@ -72,9 +72,10 @@ func (r *ranks) exitedRanks() []int {
 	return exited
 }
 
-// terminate calls gone when all processes of the lane are dead and reaped, unless ctx ends first.
-func (r *ranks) terminate(ctx, graceful context.Context, gone func()) {
-	if killUntilGone(ctx, graceful, r.log, r.remaining, r.kill) != nil {
+// awaitTermination kills the lane's processes once graceful ends, and calls onGone when all of them are dead and
+// reaped. It returns early if ctx ends.
+func (r *ranks) awaitTermination(ctx, graceful context.Context, onGone func()) {
+	if killUntilGone(ctx, graceful, r.log, r.remainingPIDs, r.kill) != nil {
 		return
 	}
 	r.mu.Lock()
@@ -87,28 +88,29 @@ func (r *ranks) terminate(ctx, graceful context.Context, gone func()) {
 	for _, conn := range conns {
 		conn.Close()
 	}
-	gone()
+	onGone()
 }
 
-// killUntilGone returns when no process remains, or with an error when ctx ends. It kills them once graceful has ended.
+// killUntilGone polls until no process remains, and returns an error if ctx ends first. The context graceful
+// represents the grace period: once it has ended, each poll kills the remaining processes.
 func killUntilGone(ctx, graceful context.Context, log hclog.Logger, remaining func() []int, kill func([]int)) error {
-	logStuck := time.Now().Add(stuckLogInterval)
-	due := graceful.Done()
+	nextStuckLog := time.Now().Add(stuckLogInterval)
+	graceEnded := graceful.Done()
 	for delays := retry.Exponential(endPollFirst, endPollLimit); ; {
 		pids := remaining()
 		if len(pids) == 0 {
 			return nil
 		}
 		if graceful.Err() != nil {
-			due = nil
+			graceEnded = nil
 			kill(pids)
 		}
-		if !time.Now().Before(logStuck) {
+		if !time.Now().Before(nextStuckLog) {
 			log.Warn("lane processes did not exit", "pids", pids)
-			logStuck = time.Now().Add(stuckLogInterval)
+			nextStuckLog = time.Now().Add(stuckLogInterval)
 		}
 		select {
-		case <-due:
+		case <-graceEnded:
 			delays.Reset()
 		case <-time.After(delays.NextBackOff()):
 		case <-ctx.Done():
@@ -117,9 +119,9 @@ func killUntilGone(ctx, graceful context.Context, log hclog.Logger, remaining fu
 	}
 }
 
-// started returns the processes in the lane's cgroup. If there are none, it returns the keeper's descendants, which
+// lanePIDs returns the processes in the lane's cgroup. If there are none, it returns the keeper's descendants, which
 // include orphans.
-func (r *ranks) started() []int {
+func (r *ranks) lanePIDs() []int {
 	pids, err := r.group.PIDs()
 	if err != nil {
 		r.log.Warn("failed to read the lane's cgroup", "error", err)
@@ -137,10 +139,10 @@ func (r *ranks) started() []int {
 	return pids
 }
 
-// remaining returns the same processes as started. If there are none, it returns the processes that a daemon has
-// started for the lane.
-func (r *ranks) remaining() []int {
-	if pids := r.started(); len(pids) > 0 {
+// remainingPIDs returns the same processes as lanePIDs. If there are none, it returns the processes that a daemon,
+// such as a container engine, has started for the lane.
+func (r *ranks) remainingPIDs() []int {
+	if pids := r.lanePIDs(); len(pids) > 0 {
 		return pids
 	}
 	pids, err := r.dir.ProcessesByEnv()
@@ -174,20 +176,20 @@ func (r *ranks) killEach(pids []int) {
 // stop ends a run's processes: SIGTERM, then SIGKILL after grace. It kills them one by one, because
 // Linux 6.18 kills whatever is later started in a cgroup that was killed as a whole.
 func (r *ranks) stop(ctx context.Context, grace time.Duration) error {
-	r.spawns.close(syscall.SIGTERM)
+	r.extraCommands.close(syscall.SIGTERM)
 	graceful, cancel := context.WithTimeout(context.Background(), grace)
 	defer cancel()
 	if grace > 0 {
 		r.requestStop(syscall.SIGTERM, cancel)
 	}
-	return killUntilGone(ctx, graceful, r.log, r.remaining, r.killEach)
+	return killUntilGone(ctx, graceful, r.log, r.remainingPIDs, r.killEach)
 }
 
 // requestStop signals the ranks' process groups. If the job has a kill_signal, it works as in Nomad instead: only the
 // main processes get the signal, and their exit ends the grace period.
 func (r *ranks) requestStop(signal syscall.Signal, endGrace func()) {
-	own := syscall.Signal(r.killSignal.Load())
-	if own == 0 {
+	jobSignal := syscall.Signal(r.killSignal.Load())
+	if jobSignal == 0 {
 		if err := r.signal(signal); err != nil {
 			r.log.Warn("failed to signal some ranks to stop", "error", err)
 		}
@@ -196,7 +198,7 @@ func (r *ranks) requestStop(signal syscall.Signal, endGrace func()) {
 	children := r.processes()
 	for _, child := range children {
 		if !child.Exited() {
-			_ = syscall.Kill(child.PID, own) // SIGKILL follows in any case
+			_ = syscall.Kill(child.PID, jobSignal) // SIGKILL follows in any case
 		}
 	}
 	go func() {

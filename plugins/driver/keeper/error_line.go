@@ -9,8 +9,9 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
-// errorBurst is the longest pause between the error messages of one failure. An exception that is older counts as handled.
-const errorBurst = 30 * time.Second
+// maxErrorBurstGap is the longest pause between two error messages that belong to one failure. If an exception is
+// older than that, the program is assumed to have handled it.
+const maxErrorBurstGap = 30 * time.Second
 
 var (
 	// pythonException matches the line that ends a traceback, with or without PyTorch's rank prefix.
@@ -22,30 +23,30 @@ var (
 // errorLine selects the line of a rank's output that best explains its exit. That is the last one, except under
 // torchrun and accelerate, whose failure report omits the worker's exception and ends with a row of "=".
 type errorLine struct {
-	period    int
-	exception string    // the first exception of the latest burst; the others come from peers
-	raised    time.Time // when the last exception of that burst was seen
-	cause     string    // the cause of the worker exit that the launcher has logged
+	period          int
+	exception       string    // the first exception of the latest burst; later ones are the peers' reactions to it
+	lastExceptionAt time.Time // when the last exception of that burst was seen
+	cause           string    // the cause of the worker exit that the launcher has logged
 }
 
-// scan is like next for any number of lines. found is false if all lines are blank.
+// scan passes the lines of text to next, and returns the result for the last line. found is false if all lines are blank.
 func (e *errorLine) scan(now time.Time, period int, text []byte) (_ periodLine, found bool) {
 	text = bytes.TrimSpace(text)
 	if len(text) == 0 {
 		return periodLine{}, false
 	}
-	take := func(line []byte) periodLine {
+	processLine := func(line []byte) periodLine {
 		return e.next(now, periodLine{period, machine.Clip(string(bytes.TrimSpace(line)), maxLastLineBytes)})
 	}
 	last := bytes.LastIndexByte(text, '\n') + 1
 	if mentionsFailure(text[:last]) {
 		for line := range bytes.Lines(text[:last]) {
 			if mentionsFailure(line) {
-				take(line)
+				processLine(line)
 			}
 		}
 	}
-	return take(text[last:]), true
+	return processLine(text[last:]), true
 }
 
 // mentionsFailure is a fast filter. It returns false if neither pythonException nor workerExit can match the text.
@@ -58,7 +59,7 @@ func (e *errorLine) next(now time.Time, l periodLine) periodLine {
 	if l.period != e.period {
 		*e = errorLine{period: l.period} // earlier lines belong to another gang
 	}
-	recent := now.Sub(e.raised) <= errorBurst
+	recent := now.Sub(e.lastExceptionAt) <= maxErrorBurstGap
 	switch exit := workerExit.FindStringSubmatch(l.text); {
 	case exit != nil && exit[1] == "1" && recent: // Python exits with 1 after an exception
 		e.cause = e.exception
@@ -68,7 +69,7 @@ func (e *errorLine) next(now time.Time, l periodLine) periodLine {
 		if !recent {
 			e.exception = l.text
 		}
-		e.raised = now
+		e.lastExceptionAt = now
 	case e.cause != "" && strings.Trim(l.text, "=") == "":
 		l.text = e.cause
 	}

@@ -41,7 +41,7 @@ func TestErrorLine(t *testing.T) {
 		for _, text := range c.lines {
 			switch text {
 			case pause:
-				now = now.Add(2 * errorBurst)
+				now = now.Add(2 * maxErrorBurstGap)
 			case nextGang:
 				period++
 			default:

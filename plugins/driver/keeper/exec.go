@@ -24,14 +24,16 @@ const (
 
 // serveExec implements link.ExecHandler. It returns once the agent has closed the stream and the command has ended.
 func (k *keeper) serveExec(ctx context.Context, order *linkpb.KeeperOrder, stream linkpb.Link_ExecClient) {
-	if link.TermOf(order.GetFence()).Before(link.TermOf(k.admit().GetFence()).Fence) {
+	orderTerm := link.TermOf(order.GetFence())
+	latestTerm := link.TermOf(k.admitMessage().GetFence())
+	if orderTerm.Before(latestTerm.Fence) {
 		k.log.Warn("ignoring an exec request from a deposed leader")
 		return
 	}
 	open := order.GetOpenExec()
 	attempt := machine.AttemptOf(open)
 	first := &linkpb.ExecOutput{Session: open.GetSession()}
-	refusal := k.spawns.canSpawn(attempt)
+	refusal := k.extraCommands.checkSpawn(attempt)
 	first.NotRunning = errors.Is(refusal, errNotRunning)
 	if refusal != nil {
 		first.Refusal = machine.Clip(refusal.Error(), machine.MaxMessageBytes)
@@ -40,35 +42,46 @@ func (k *keeper) serveExec(ctx context.Context, order *linkpb.KeeperOrder, strea
 		return
 	}
 	start, err := stream.Recv()
-	if err != nil || refusal != nil {
+	if err != nil {
 		return
 	}
-	s := &execSession{spawns: k.spawns, attempt: attempt, stream: stream}
+	if refusal != nil { // checked after Recv, so that the stream stays open until the agent has read the refusal
+		return
+	}
+	s := &execSession{commands: k.extraCommands, attempt: attempt, stream: stream}
 	s.ctx, s.disconnect = context.WithCancel(ctx)
 	defer s.disconnect()
 	if port := uint16(open.GetPort()); port != 0 {
-		s.serveTunnel(&laneport.Port{Number: port, Socket: k.spawns.spawner.Socket, Processes: k.ranks.started})
-	} else if err := s.run(start); err != nil {
-		s.send(&linkpb.ExecOutput{Error: machine.Clip(fmt.Sprintf("cannot start the command: %v", err), machine.MaxMessageBytes)})
-		s.input(nil)
+		s.serveTunnel(&laneport.Port{Number: port, Socket: k.extraCommands.spawner.Socket, Processes: k.ranks.lanePIDs})
+	} else {
+		s.serveCommand(start)
 	}
-	<-s.ctx.Done() // closing first would discard what the agent has not read
+	<-s.ctx.Done() // returning closes the stream, which would discard the output that the agent has not read yet
 }
 
-// execSession connects a process or a port to a stream.
+// serveCommand runs the command of a `gangd exec` session. If the command cannot start, it sends the error to the client.
+func (s *execSession) serveCommand(start *linkpb.ExecInput) {
+	err := s.run(start)
+	if err != nil {
+		s.send(&linkpb.ExecOutput{Error: machine.Clip(fmt.Sprintf("cannot start the command: %v", err), machine.MaxMessageBytes)})
+		s.forwardInput(nil)
+	}
+}
+
+// execSession connects a process (`gangd exec`) or a port (`gangd forward`) of the lane to a gRPC stream from an agent.
 type execSession struct {
-	spawns  *spawns
-	attempt runner.Attempt
-	stream  linkpb.Link_ExecClient
+	commands *extraCommands
+	attempt  runner.Attempt
+	stream   linkpb.Link_ExecClient
 	// ctx ends when the stream does.
 	ctx        context.Context
 	disconnect context.CancelFunc
-	sending    sync.Mutex
+	sendMu     sync.Mutex
 }
 
 func (s *execSession) send(out *linkpb.ExecOutput) bool {
-	s.sending.Lock()
-	defer s.sending.Unlock()
+	s.sendMu.Lock()
+	defer s.sendMu.Unlock()
 	if s.stream.Send(out) != nil {
 		s.disconnect()
 	}
@@ -87,16 +100,18 @@ func (s *execSession) run(start *linkpb.ExecInput) error {
 	for _, arg := range start.GetCommand() {
 		request.Argv = append(request.Argv, string(arg))
 	}
-	p, err := s.spawns.spawn(request)
+	p, err := s.commands.spawn(request)
 	files.closeChild()
 	if err != nil {
 		return err
 	}
-	go s.input(files)
-	go s.heartbeat(p.Done())
+	go s.forwardInput(files)
+	go s.heartbeatUntilExit(p.Done())
 	var output sync.WaitGroup
-	output.Go(func() { pump(files.stdout, func(data []byte) bool { return s.send(&linkpb.ExecOutput{Stdout: data}) }) })
-	output.Go(func() { pump(files.stderr, func(data []byte) bool { return s.send(&linkpb.ExecOutput{Stderr: data}) }) })
+	sendStdout := func(data []byte) bool { return s.send(&linkpb.ExecOutput{Stdout: data}) }
+	sendStderr := func(data []byte) bool { return s.send(&linkpb.ExecOutput{Stderr: data}) }
+	output.Go(func() { pump(files.stdout, sendStdout) })
+	output.Go(func() { pump(files.stderr, sendStderr) })
 	select {
 	case <-s.ctx.Done():
 		hangUp(p)
@@ -104,17 +119,18 @@ func (s *execSession) run(start *linkpb.ExecInput) error {
 	case <-p.Done():
 	}
 	last := &linkpb.ExecOutput{ExitCode: new(int32(p.Exit().Code))}
-	if p.Exit().Code != 0 && s.spawns.canSpawn(s.attempt) != nil {
+	if p.Exit().Code != 0 && s.commands.checkSpawn(s.attempt) != nil {
 		last = &linkpb.ExecOutput{Error: "the attempt ended, and the command with it"}
 	}
-	files.finish()
+	files.limitDrain()
 	output.Wait()
 	s.send(last)
 	return nil
 }
 
-// input applies the client's messages until the stream ends. If files is nil, it discards them.
-func (s *execSession) input(files *execFiles) {
+// forwardInput applies the client's input and terminal resizes to files, and blocks until the stream ends. If files
+// is nil, it discards the messages.
+func (s *execSession) forwardInput(files *execFiles) {
 	defer s.disconnect()
 	for {
 		in, err := s.stream.Recv()
@@ -128,7 +144,7 @@ func (s *execSession) input(files *execFiles) {
 	}
 }
 
-func (s *execSession) heartbeat(exited <-chan struct{}) {
+func (s *execSession) heartbeatUntilExit(exited <-chan struct{}) {
 	for {
 		select {
 		case <-time.After(execHeartbeat):
@@ -142,18 +158,18 @@ func (s *execSession) heartbeat(exited <-chan struct{}) {
 }
 
 // hangUp ends a command and its descendants, which a shell may have put into other process groups.
-func hangUp(p *spawned) {
-	if p.Exited() { // its PID may have been reused
+func hangUp(p *extraProcess) {
+	if p.Exited() { // the PID of an exited process may have been reused
 		return
 	}
-	below, _ := process.Descendants(p.PID) // any process that this misses is killed when the attempt ends
+	descendants, _ := process.Descendants(p.PID) // any process that this misses is killed when the attempt ends
 	_ = p.Signal(syscall.SIGHUP)
 	select {
 	case <-p.Done():
 	case <-time.After(hangUpGrace):
 		_ = p.Signal(syscall.SIGKILL)
 	}
-	for _, d := range below {
+	for _, d := range descendants {
 		_ = process.Ref{PID: d.PID, Started: d.Started}.Signal(syscall.SIGKILL)
 	}
 }

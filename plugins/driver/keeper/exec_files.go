@@ -24,7 +24,7 @@ const (
 // execFiles holds both ends of a command's pipes or terminal.
 type execFiles struct {
 	child process.Stdio
-	// With a terminal, stdin and stdout are its master, and stderr is nil.
+	// With a terminal, stdin and stdout are both the terminal's master, and stderr is nil.
 	stdin, stdout, stderr *os.File
 }
 
@@ -98,8 +98,9 @@ func (f *execFiles) write(data []byte, last bool) {
 	}
 }
 
-// finish makes pump return soon, even if a child of the ended command holds the files open.
-func (f *execFiles) finish() {
+// limitDrain sets a read deadline after the command has ended. pump therefore returns soon, even if a child of the
+// command holds the files open.
+func (f *execFiles) limitDrain() {
 	deadline := time.Now().Add(drainTimeout)
 	_ = errors.Join(f.stdout.SetReadDeadline(deadline), f.stderr.SetReadDeadline(deadline))
 }

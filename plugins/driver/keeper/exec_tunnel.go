@@ -13,7 +13,7 @@ import (
 
 // serveTunnel connects a session of `gangd forward` to a port of the lane, until the stream or the attempt ends.
 func (s *execSession) serveTunnel(port tunnel.Target) {
-	near, far := net.Pipe()
+	streamEnd, tunnelEnd := net.Pipe()
 	go func() {
 		defer s.disconnect()
 		for {
@@ -22,14 +22,14 @@ func (s *execSession) serveTunnel(port tunnel.Target) {
 				return
 			}
 			if len(in.GetStdin()) > 0 {
-				_, _ = near.Write(in.GetStdin()) // fails once the tunnel has ended
+				_, _ = streamEnd.Write(in.GetStdin()) // fails once the tunnel has ended
 			}
 		}
 	}()
 	go func() {
 		buffer := make([]byte, execChunkBytes)
 		for {
-			n, err := near.Read(buffer)
+			n, err := streamEnd.Read(buffer)
 			if err != nil || !s.send(&linkpb.ExecOutput{Stdout: bytes.Clone(buffer[:n])}) {
 				return
 			}
@@ -41,9 +41,9 @@ func (s *execSession) serveTunnel(port tunnel.Target) {
 		defer cancel()
 		s.heartbeatWhileRunning(ctx)
 	}()
-	err := tunnel.Serve(ctx, far, attemptPort{s, port})
+	err := tunnel.Serve(ctx, tunnelEnd, attemptPort{s, port})
 	reason := "the tunnel closed: " + err.Error()
-	if s.spawns.canSpawn(s.attempt) != nil {
+	if s.commands.checkSpawn(s.attempt) != nil {
 		reason = "the attempt ended"
 	}
 	s.send(&linkpb.ExecOutput{Error: reason})
@@ -51,7 +51,7 @@ func (s *execSession) serveTunnel(port tunnel.Target) {
 
 // heartbeatWhileRunning returns when ctx or the attempt has ended.
 func (s *execSession) heartbeatWhileRunning(ctx context.Context) {
-	for s.spawns.canSpawn(s.attempt) == nil {
+	for s.commands.checkSpawn(s.attempt) == nil {
 		select {
 		case <-time.After(execHeartbeat):
 			s.send(new(linkpb.ExecOutput))
@@ -61,29 +61,29 @@ func (s *execSession) heartbeatWhileRunning(ctx context.Context) {
 	}
 }
 
-// attemptPort is a port that is reachable only during the session's attempt. It keeps a session from reaching the
-// next gang in a reused lane.
+// attemptPort is a port that is reachable only during the session's attempt. This prevents a session from reaching
+// the next gang in a reused lane.
 type attemptPort struct {
 	session *execSession
 	port    tunnel.Target
 }
 
-func (p attemptPort) running() error { return p.session.spawns.canSpawn(p.session.attempt) }
+func (p attemptPort) checkAttempt() error { return p.session.commands.checkSpawn(p.session.attempt) }
 
 // Check implements tunnel.Target.
 func (p attemptPort) Check() error {
 	err := p.port.Check()
-	return cmp.Or(p.running(), err)
+	return cmp.Or(p.checkAttempt(), err)
 }
 
 // Dial implements tunnel.Target. It checks the attempt after connecting: if the attempt is still running then, it has
 // been running throughout.
 func (p attemptPort) Dial(ctx context.Context) (net.Conn, error) {
-	if err := p.running(); err != nil {
+	if err := p.checkAttempt(); err != nil {
 		return nil, err
 	}
 	conn, err := p.port.Dial(ctx)
-	if ended := p.running(); ended != nil {
+	if ended := p.checkAttempt(); ended != nil {
 		if err == nil {
 			conn.Close()
 		}

@@ -21,8 +21,8 @@ func TestAttemptPort_NeverReachesTheLanesNextGang(t *testing.T) {
 	k, run := newSpawnLane(t)
 	k.open(t, run)
 	near, far := net.Pipe()
-	port := attemptPort{&execSession{spawns: k.spawns, attempt: machine.AttemptOf(run)}, dialFunc(func() net.Conn {
-		k.spawns.open(runner.Attempt{Gang: "next"}, nil, nil)
+	port := attemptPort{&execSession{commands: k.extraCommands, attempt: machine.AttemptOf(run)}, dialFunc(func() net.Conn {
+		k.extraCommands.open(runner.Attempt{Gang: "next"}, nil, nil)
 		return near
 	})}
 	if _, err := port.Dial(t.Context()); !errors.Is(err, errNotRunning) {

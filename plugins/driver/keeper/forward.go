@@ -28,13 +28,13 @@ const (
 type forwarder struct {
 	path string
 
-	mu      sync.Mutex
-	waiting [][]byte
-	bytes   int
-	dropped int
-	stalled bool
-	changed chan struct{}
-	taken   chan struct{}
+	mu           sync.Mutex
+	queue        [][]byte
+	queuedBytes  int
+	droppedLines int
+	stalled      bool
+	changed      chan struct{}
+	taken        chan struct{}
 	// drained is closed once all lines are written. It is nil while there are none.
 	drained chan struct{}
 }
@@ -47,9 +47,9 @@ func newForwarder(path string) *forwarder {
 func (f *forwarder) put(lines []byte) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for f.bytes+len(lines) > maxForwardBytes {
+	for f.queuedBytes+len(lines) > maxForwardBytes {
 		if f.stalled {
-			f.dropped += bytes.Count(lines, []byte("\n"))
+			f.droppedLines += bytes.Count(lines, []byte("\n"))
 			return
 		}
 		f.awaitTake()
@@ -77,15 +77,15 @@ func (f *forwarder) enqueue(lines []byte) {
 	if f.drained == nil {
 		f.drained = make(chan struct{})
 	}
-	f.waiting = append(f.waiting, lines)
-	f.bytes += len(lines)
+	f.queue = append(f.queue, lines)
+	f.queuedBytes += len(lines)
 }
 
 // reportDropped adds a notice in place of the dropped lines, if there are any. The caller holds mu.
 func (f *forwarder) reportDropped() {
-	if f.dropped > 0 {
-		f.enqueue(fmt.Appendf(nil, "gangd: %d lines were dropped here because the log reader stalled\n", f.dropped))
-		f.dropped = 0
+	if f.droppedLines > 0 {
+		f.enqueue(fmt.Appendf(nil, "gangd: %d lines were dropped here because the log reader stalled\n", f.droppedLines))
+		f.droppedLines = 0
 	}
 }
 
@@ -93,19 +93,19 @@ func (f *forwarder) reportDropped() {
 func (f *forwarder) take() []byte {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if len(f.waiting) == 0 {
+	if len(f.queue) == 0 {
 		f.reportDropped() // there may be no further line to trigger the notice
 	}
-	if len(f.waiting) == 0 {
+	if len(f.queue) == 0 {
 		if f.drained != nil {
 			close(f.drained)
 			f.drained = nil
 		}
 		return nil
 	}
-	lines := f.waiting[0]
-	f.waiting = f.waiting[1:]
-	f.bytes -= len(lines)
+	lines := f.queue[0]
+	f.queue = f.queue[1:]
+	f.queuedBytes -= len(lines)
 	f.stalled = false
 	mailbox.Notify(f.taken)
 	return lines

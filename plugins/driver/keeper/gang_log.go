@@ -35,23 +35,26 @@ const (
 // gangLog stores the output of a lane's ranks as the log of the gang that is using the lane.
 type gangLog struct {
 	log hclog.Logger
-	// alloc holds the log segments that are not uploaded yet, until they are moved to the spool of laneDir.
-	alloc   allocdir.Dir
-	laneDir lane.Dir
-	running sync.WaitGroup
+	// alloc is the allocation directory. Log segments wait there for their upload, until they are moved to the spool
+	// of laneDir.
+	alloc       allocdir.Dir
+	laneDir     lane.Dir
+	uploadGroup sync.WaitGroup
 
-	// Only the keeper's loop uses these. An upload's context ends when the upload does.
-	uploads  []logUpload
-	storeURL string
-	store    func(context.Context) (*blob.Store, error)
+	// Only the keeper's loop uses the next three fields. An upload's context ends when the upload does.
+	uploads   []logUpload
+	storeURL  string
+	openStore func(context.Context) (*blob.Store, error)
 
 	mu     sync.Mutex
 	taps   map[*tap]logSource
 	run    *linkpb.Run     // nil between runs
 	writer *ranklog.Writer // nil unless the run is logged
-	// switched is true after a Switch. A rank's ModelError may then come from a background load.
+	// switched is true once the lane has switched models. A rank's ModelError may then come from a background load,
+	// which is not the gang's failure.
 	switched bool
-	// followedUntil is the end of the period of prompt uploads. It applies to later runs too, because gangd tracks it by lane.
+	// followedUntil is the time until which the log is uploaded promptly, because a client is following it. It
+	// applies to later runs too, because gangd tracks it for the lane and not for the gang.
 	followedUntil time.Time
 }
 
@@ -87,7 +90,7 @@ func (g *gangLog) detach(t *tap) {
 
 func (g *gangLog) destination(from logSource) io.WriteCloser {
 	if g.writer == nil {
-		return unlogged{}
+		return discardLog{}
 	}
 	return g.writer.Stream(int(g.run.GetFirstRank())+from.local, from.kind)
 }
@@ -101,7 +104,8 @@ func (g *gangLog) writeNotice(message string) {
 	}
 }
 
-// follow makes the log upload promptly for a while. It sends a report once the output so far is in the blob store.
+// follow makes the log upload promptly for the duration in the order. It calls report once the output so far is in
+// the blob store.
 func (g *gangLog) follow(order *linkpb.FollowLog, report func(*linkpb.KeeperReport)) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -136,13 +140,15 @@ func (g *gangLog) observe(ctx context.Context, a machine.Action) {
 		if g.writer != nil {
 			g.recordFailure(a.KeeperReport)
 		}
-		if a.GetEnded() != nil || a.GetClosed() != nil || a.GetSwitchFailed() != nil && !a.GetSwitchFailed().GetClosing() {
+		idleAfterFailedSwitch := a.GetSwitchFailed() != nil && !a.GetSwitchFailed().GetClosing()
+		if a.GetEnded() != nil || a.GetClosed() != nil || idleAfterFailedSwitch {
 			g.switchTo(ctx, nil)
 		}
 	}
 }
 
-// observeStartup records which rank fails while the runner loads. The machine reports only the lane.
+// observeStartup logs which rank failed while the runner was loading. The machine's own report of that failure names
+// only the lane.
 func (g *gangLog) observeStartup(e machine.Event) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -155,7 +161,7 @@ func (g *gangLog) observeStartup(e machine.Event) {
 		g.writer.Event(int(g.run.GetFirstRank())+e.Local, kind, text)
 	case machine.RankMessage:
 		f, failed := e.Message.(runner.Failure)
-		if m, is := e.Message.(runner.ModelError); is && !g.switched && m.Class != runner.ClassTooLarge && m.Class != runner.ClassWake {
+		if m, ok := e.Message.(runner.ModelError); ok && !g.switched && m.Class != runner.ClassTooLarge && m.Class != runner.ClassWake {
 			f.Class = m.Class
 			f.Message = m.Message
 			failed = true
@@ -189,9 +195,9 @@ func (g *gangLog) switchTo(ctx context.Context, run *linkpb.Run) {
 }
 
 func (g *gangLog) startUpload(ctx context.Context, run *linkpb.Run, w *ranklog.Writer) {
-	if url := run.GetBlobUrl(); g.store == nil || url != g.storeURL {
+	if url := run.GetBlobUrl(); g.openStore == nil || url != g.storeURL {
 		g.storeURL = url
-		g.store = lazyStore(url)
+		g.openStore = lazyStore(url)
 	}
 	g.uploads = slices.DeleteFunc(g.uploads, func(u logUpload) bool { return u.ctx.Err() != nil })
 	if len(g.uploads) >= maxLogUploads {
@@ -199,14 +205,14 @@ func (g *gangLog) startUpload(ctx context.Context, run *linkpb.Run, w *ranklog.W
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	g.uploads = append(g.uploads, logUpload{ctx, cancel})
-	open := g.store
-	rest := spool.Log{BlobURL: run.GetBlobUrl(), Prefix: run.GetLogPrefix()}
-	if rest.Register(g.alloc) == nil { // otherwise the log is buffered only in memory
-		w.SaveTo(rest.Dir)
+	open := g.openStore
+	spooled := spool.Log{BlobURL: run.GetBlobUrl(), Prefix: run.GetLogPrefix()}
+	if spooled.Register(g.alloc) == nil { // otherwise the log is buffered only in memory
+		w.SaveTo(spooled.Dir)
 	}
-	g.running.Go(func() {
+	g.uploadGroup.Go(func() {
 		defer cancel()
-		defer os.RemoveAll(rest.Dir)
+		defer os.RemoveAll(spooled.Dir)
 		store, err := open(ctx)
 		if err == nil && w.Run(ctx, store) != nil { // Run retries every upload but the last
 			err = w.Run(blob.WithOutageWait(ctx, func(error) {}), store)
@@ -215,8 +221,8 @@ func (g *gangLog) startUpload(ctx context.Context, run *linkpb.Run, w *ranklog.W
 		if !found {
 			return
 		}
-		rest.Segments = unsaved
-		if keepErr := spool.KeepLog(g.alloc, g.laneDir, rest); keepErr != nil {
+		spooled.Segments = unsaved
+		if keepErr := spool.KeepLog(g.alloc, g.laneDir, spooled); keepErr != nil {
 			g.log.Warn("failed to store a gang's log", "gang", run.GetGang(), "attempt", run.GetAttempt(), "error", errors.Join(err, keepErr))
 		}
 	})
@@ -272,5 +278,5 @@ func (g *gangLog) flush() {
 			u.cancel()
 		}
 	}).Stop()
-	g.running.Wait()
+	g.uploadGroup.Wait()
 }

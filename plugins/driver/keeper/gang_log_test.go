@@ -42,7 +42,7 @@ func TestUnreadOutputStaysWithItsRun(t *testing.T) {
 	}
 	outputs := []string{"first\nunterminated", "", "third\n", "fourth"}
 	streams := make([]recordedStream, len(outputs))
-	pipe := newTap(raw, nil, unlogged{})
+	pipe := newTap(raw, nil, discardLog{})
 	for i, text := range outputs {
 		pipe.redirect(&streams[i])
 		write.WriteString(text)

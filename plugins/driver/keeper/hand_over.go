@@ -13,8 +13,8 @@ import (
 
 // handOverSuccess moves the files of a program that has succeeded to the node's spool.
 func (k *keeper) handOverSuccess(run *linkpb.Run) (spool.Kept, error) {
-	k.handingOver.Lock()
-	defer k.handingOver.Unlock()
+	k.handOverMu.Lock()
+	defer k.handOverMu.Unlock()
 	outcome := spool.Outcome{Succeeded: true, DiscardCheckpoint: !run.GetKeepFinalCheckpoint()}
 	if err := k.checkpoints.ReturnHome(); err != nil {
 		k.log.Warn("failed to move the checkpoint directories back into the lane", "error", err)
@@ -40,9 +40,9 @@ func (k *keeper) handOver(actions []machine.Action) {
 	if ended == nil {
 		return
 	}
-	k.handingOver.Lock()
-	defer k.handingOver.Unlock()
-	if ended.GetOutcome() == linkpb.Outcome_OUTCOME_SUCCEEDED { // its result is stored, or was handed over
+	k.handOverMu.Lock()
+	defer k.handOverMu.Unlock()
+	if ended.GetOutcome() == linkpb.Outcome_OUTCOME_SUCCEEDED { // the run's result is already stored, or was already moved to the spool
 		if err := spool.Unregister(k.cfg.AllocDir); err != nil {
 			k.log.Warn("failed to forget a finished run", "error", err)
 		}

@@ -15,69 +15,70 @@ import (
 // of a task, and each costs a Raft write.
 const statusInterval = 2 * time.Second
 
-// journal buffers a lane's task events until a driver plugin has read them.
+// journal buffers a lane's Nomad task events until a driver plugin has read them. It rate-limits status events, which
+// only say that the lane is busy or idle, by holding back the newest one.
 type journal struct {
 	log hclog.Logger
 
-	mu        sync.Mutex
-	waiting   []lane.Event // at most lane.MaxEvents; the oldest are dropped
-	dropped   int          // events dropped since that was last logged
-	last      int
-	followers int
-	changed   chan struct{} // closed and replaced when something changes
+	mu           sync.Mutex
+	queue        []lane.Event // at most lane.MaxEvents; the oldest are dropped
+	dropped      int          // events dropped since that was last logged
+	lastSequence int
+	followers    int
+	changed      chan struct{} // closed and replaced when something changes
 
-	held     *lane.Event // the newest status, until it is due
-	statusAt time.Time   // when the last status was released
+	heldStatus *lane.Event // the newest status event, while the rate limit holds it back
+	statusAt   time.Time   // when the last status event was queued
 }
 
 func newJournal(log hclog.Logger) *journal {
 	return &journal{log: log, changed: make(chan struct{})}
 }
 
-// record records a task event. A status event replaces any status that is still held. An idle status is always held,
-// so that a change of gangs produces one event instead of two.
-func (j *journal) record(now time.Time, t machine.EmitTaskEvent) {
+// record records a task event. A status event replaces any status event that is still held back. An idle status is
+// always held back, so that a change from one gang to the next produces one event instead of two.
+func (j *journal) record(now time.Time, e machine.EmitTaskEvent) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if t.Kind == machine.TaskEventAlways {
-		j.release(now)
-		j.add(now, t.Message)
+	if e.Kind == machine.TaskEventAlways {
+		j.releaseHeldStatus(now)
+		j.add(now, e.Message)
 		return
 	}
-	event := &lane.Event{At: now, Message: t.Message}
-	j.held = event
+	event := &lane.Event{At: now, Message: e.Message}
+	j.heldStatus = event
 	wait := statusInterval
-	if t.Kind == machine.TaskEventBusy {
+	if e.Kind == machine.TaskEventBusy {
 		wait = j.statusAt.Add(statusInterval).Sub(now)
 	}
 	if wait <= 0 {
-		j.release(now)
+		j.releaseHeldStatus(now)
 		return
 	}
 	time.AfterFunc(wait, func() {
 		j.mu.Lock()
 		defer j.mu.Unlock()
-		if j.held == event {
-			j.release(time.Now())
+		if j.heldStatus == event {
+			j.releaseHeldStatus(time.Now())
 		}
 	})
 }
 
-// release records the held status. The caller holds mu.
-func (j *journal) release(now time.Time) {
-	if j.held != nil {
-		j.add(j.held.At, j.held.Message)
-		j.held = nil
+// releaseHeldStatus queues the status event that is held back, if there is one. The caller holds mu.
+func (j *journal) releaseHeldStatus(now time.Time) {
+	if j.heldStatus != nil {
+		j.add(j.heldStatus.At, j.heldStatus.Message)
+		j.heldStatus = nil
 		j.statusAt = now
 	}
 }
 
 // add queues an event. The caller holds mu.
 func (j *journal) add(at time.Time, message string) {
-	j.last++
-	j.waiting = append(j.waiting, lane.Event{Sequence: j.last, At: at, Message: message})
-	if len(j.waiting) > lane.MaxEvents {
-		j.waiting = j.waiting[1:]
+	j.lastSequence++
+	j.queue = append(j.queue, lane.Event{Sequence: j.lastSequence, At: at, Message: message})
+	if len(j.queue) > lane.MaxEvents {
+		j.queue = j.queue[1:]
 		j.dropped++
 	}
 	j.wake()
@@ -98,8 +99,8 @@ func (j *journal) wake() {
 
 // follow sends events until ctx ends or a send fails. It removes each event that it has sent.
 func (j *journal) follow(ctx context.Context, send func(lane.Event) error) {
-	j.attach(1)
-	defer j.attach(-1)
+	j.addFollowers(1)
+	defer j.addFollowers(-1)
 	for {
 		event, changed := j.next()
 		if event == nil {
@@ -117,7 +118,7 @@ func (j *journal) follow(ctx context.Context, send func(lane.Event) error) {
 	}
 }
 
-func (j *journal) attach(n int) {
+func (j *journal) addFollowers(n int) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.followers += n
@@ -129,7 +130,7 @@ func (j *journal) attach(n int) {
 func (j *journal) flush(ctx context.Context) {
 	for {
 		j.mu.Lock()
-		done := len(j.waiting) == 0 || j.followers == 0
+		done := len(j.queue) == 0 || j.followers == 0
 		changed := j.changed
 		j.mu.Unlock()
 		if done {
@@ -146,18 +147,18 @@ func (j *journal) flush(ctx context.Context) {
 func (j *journal) next() (*lane.Event, <-chan struct{}) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if len(j.waiting) == 0 {
+	if len(j.queue) == 0 {
 		return nil, j.changed
 	}
-	event := j.waiting[0]
+	event := j.queue[0]
 	return &event, nil
 }
 
 func (j *journal) remove(sequence int) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if len(j.waiting) > 0 && j.waiting[0].Sequence == sequence {
-		j.waiting = j.waiting[1:]
+	if len(j.queue) > 0 && j.queue[0].Sequence == sequence {
+		j.queue = j.queue[1:]
 		j.wake()
 	}
 }
@@ -167,5 +168,5 @@ func (j *journal) unread() []lane.Event {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.logDropped()
-	return append([]lane.Event(nil), j.waiting...)
+	return append([]lane.Event(nil), j.queue...)
 }

@@ -79,33 +79,33 @@ type keeper struct {
 	ended    chan struct{} // closed when exit is set
 	exit     lane.Exit
 	requests sync.WaitGroup // control requests in progress
-	// handingOver is held while a run's files are moved to the spool. A lane can close during that.
-	handingOver sync.Mutex
-	clearing    sync.WaitGroup // removals of earlier runs' files
+	// handOverMu is held while a run's files are moved to the spool, because the lane can close concurrently.
+	handOverMu  sync.Mutex
+	runCleanups sync.WaitGroup // removals of earlier runs' files
 
-	nvml        func() (gpus.NVML, error)
-	hooks       *launch.Chain
-	parking     *models.Parking
-	downloads   *hooks.Downloads
-	checkpoints *checkpoints.Uploader
-	ranks       *ranks
-	spawns      *spawns
-	resetter    *resetter
+	openNVML      func() (gpus.NVML, error)
+	hooks         *launch.Chain
+	parking       *models.Parking
+	downloads     *hooks.Downloads
+	checkpoints   *checkpoints.Uploader
+	ranks         *ranks
+	extraCommands *extraCommands
+	resetter      *resetter
 
-	// Only the loop uses these.
+	// Only the keeper's loop uses the fields from here to failedMillis.
 	machine                *machine.Machine
 	cancelRun, cancelStore context.CancelFunc
 	freezer                freezer
 	lastCancel             *linkpb.Cancel
-	// failedMillis is when a rank of the current run failed, or 0.
+	// failedMillis is the Unix time at which a rank of the current run failed, or 0.
 	failedMillis int64
 
 	mu            sync.Mutex // guards the machine's published state, below
 	hello         *linkpb.Admit
 	wasAdmitted   bool
 	replayReports []*linkpb.KeeperReport
-	// dropped is the number of dropped reports that have been logged so far.
-	dropped int
+	// loggedDrops is the number of dropped reports that have been logged so far.
+	loggedDrops int
 }
 
 // Main runs a keeper process, and returns its exit code.
@@ -155,13 +155,13 @@ func newKeeper(dir lane.Dir, log hclog.Logger) (*keeper, error) {
 		events:    make(chan machine.Event, maxQueuedEvents),
 		signals:   make(chan os.Signal, 1),
 		ended:     make(chan struct{}), unlinked: make(chan struct{}),
-		spawns:    new(spawns),
-		cancelRun: func() {}, cancelStore: func() {},
+		extraCommands: new(extraCommands),
+		cancelRun:     func() {}, cancelStore: func() {},
 	}
 	k.relay = newRelay(k.queue.Put)
 	k.machine = machine.New(cfg, time.Now())
-	k.nvml = gpus.Opener(cfg.Node, log)
-	if cfg.LoadTogether { // not a hook, because gangd needs the port to admit the lanes
+	k.openNVML = gpus.Opener(cfg.Node, log)
+	if cfg.LoadTogether { // this cannot be a hook, because gangd needs the port to admit the lanes
 		k.rendezvous, err = cfg.Node.Ports.Reserve(context.Background())
 	}
 	return k, err
@@ -180,7 +180,7 @@ func (k *keeper) setUp() error {
 		k.journal.record(time.Now(), machine.EmitTaskEvent{Message: "The lane runs without some of its limits: " + strings.ReplaceAll(err.Error(), "\n", "; ")})
 	}
 	spawner, err := process.NewSpawner(k.self.Group)
-	if err == nil && k.cfg.PrivateNetwork { // not a hook, because Nomad's commands can start before the hooks run
+	if err == nil && k.cfg.PrivateNetwork { // this cannot be a hook, because Nomad's commands can start before the hooks run
 		err = spawner.IsolateNetwork()
 	}
 	k.hooks = launch.NewChain(k.dir, k.cfg, user, k.log, k.assemble(spawner)...)
@@ -204,7 +204,7 @@ func (k *keeper) run() error {
 			Resolver: resolver(k.cfg.Node), Credentials: k.cfg.Node.Credentials, Log: k.log, Exec: k.serveExec,
 			DialRelay: func() (net.Conn, error) { return net.Dial("unix", lane.RelaySocket(filepath.Dir(string(k.dir)))) },
 		}
-		link.RunKeeper(ctx, cfg, k.admit, k.queue, k.orders)
+		link.RunKeeper(ctx, cfg, k.admitMessage, k.queue, k.orders)
 	}()
 	if err := k.setUp(); err != nil {
 		return err
@@ -270,7 +270,7 @@ func (k *keeper) loop(ctx context.Context) lane.Exit {
 		k.handOver(actions)
 		actions = k.resetLane(actions)
 		k.recordExit(now, actions)
-		k.publish() // before any report of the change reaches gangd
+		k.publish() // the new state must be visible before any report of the change reaches gangd
 		for _, a := range actions {
 			if f, ok := a.(machine.Finish); ok {
 				k.relay.flush(now, true)
@@ -303,7 +303,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 	case machine.EmitTaskEvent:
 		k.log.Info(a.Message)
 		k.output.writeNotice(now, a.Message)
-		a.Message = gang.WithoutQuotes(a.Message) // Nomad shows task events without the capability read-logs
+		a.Message = gang.WithoutQuotes(a.Message) // remove quoted program output: Nomad shows task events to users who may not read logs
 		k.journal.record(now, a)
 	case machine.Prepare:
 		go func() { k.post(machine.Prepared{Err: k.prepare(ctx, a)}) }()
@@ -345,8 +345,8 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 		}()
 	case machine.Clear:
 		k.stopRun()
-		k.cancelStore() // frees its context
-		k.clearing.Go(k.hooks.CleanUpRun)
+		k.cancelStore() // only releases the context's resources
+		k.runCleanups.Go(k.hooks.CleanUpRun)
 	case machine.Pause:
 		k.pause(a)
 	case machine.Resume:
@@ -354,7 +354,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 	case machine.Terminate:
 		k.freezer.killStopped()
 		k.checkpoints.Resume()
-		k.ranks.end(ctx, a.Signal, a.Grace, func() {
+		k.ranks.terminate(ctx, a.Signal, a.Grace, func() {
 			k.checkpoints.Close() // gangd deletes a gang's checkpoints once its lanes have closed
 			k.post(machine.ProcessesGone{})
 		})
@@ -387,10 +387,11 @@ func (k *keeper) publish() {
 	defer k.mu.Unlock()
 	k.hello = hello
 	k.replayReports = replayReports
-	k.wasAdmitted = k.wasAdmitted || hello.State > linkpb.LaneState_LANE_STATE_NEW && hello.State < linkpb.LaneState_LANE_STATE_CLOSING
+	isOpen := hello.State > linkpb.LaneState_LANE_STATE_NEW && hello.State < linkpb.LaneState_LANE_STATE_CLOSING
+	k.wasAdmitted = k.wasAdmitted || isOpen
 }
 
-func (k *keeper) admit() *linkpb.Admit {
+func (k *keeper) admitMessage() *linkpb.Admit {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return proto.CloneOf(k.hello)
@@ -401,9 +402,9 @@ func (k *keeper) admit() *linkpb.Admit {
 func (k *keeper) replay() []*linkpb.KeeperReport {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if all := k.queue.Dropped(); all > k.dropped {
-		k.log.Warn("dropped reports to gangd: the queue is full", "dropped", all-k.dropped, "limit", maxQueuedReports)
-		k.dropped = all
+	if totalDropped := k.queue.Dropped(); totalDropped > k.loggedDrops {
+		k.log.Warn("dropped reports to gangd: the queue is full", "dropped", totalDropped-k.loggedDrops, "limit", maxQueuedReports)
+		k.loggedDrops = totalDropped
 	}
 	return k.replayReports
 }
@@ -417,7 +418,7 @@ var stateNames = map[linkpb.LaneState]string{
 }
 
 func (k *keeper) status() lane.Status {
-	hello := k.admit()
+	hello := k.admitMessage()
 	pids := []int{}
 	for _, child := range k.ranks.processes() {
 		pids = append(pids, child.PID)
@@ -434,15 +435,15 @@ func (k *keeper) shutDown(ctx context.Context, stop context.CancelFunc, exit lan
 		k.output.writeNotice(time.Now(), exit.Message)
 		exit.Message = event
 	}
-	var freeing sync.WaitGroup
-	freeing.Go(k.hooks.CleanUpLane) // the driver plugin deletes the files of an unfinished run
+	var laneCleanup sync.WaitGroup
+	laneCleanup.Go(k.hooks.CleanUpLane) // the driver plugin deletes the files of an unfinished run
 	k.awaitFinalReports()
 	k.output.gangLog.flush()
-	freeing.Wait() // Nomad gives the memory to the next task once this one has exited
-	flush, cancel := context.WithTimeout(ctx, flushTimeout)
+	laneCleanup.Wait() // Nomad gives the memory to the next task once this one has exited
+	flushCtx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
-	k.output.flush(flush)
-	k.journal.flush(flush)
+	k.output.flush(flushCtx)
+	k.journal.flush(flushCtx)
 	exit.Events = k.journal.unread()
 	err := k.dir.SetExit(exit)
 	k.exit = exit
@@ -461,8 +462,9 @@ func (k *keeper) shutDown(ctx context.Context, stop context.CancelFunc, exit lan
 	return err
 }
 
-// awaitFinalReports waits until gangd has received the last reports, but only briefly if gangd is unavailable. A
-// keeper with a finished run waits until it is stopped, because the work would otherwise be repeated.
+// awaitFinalReports waits until gangd has received the last reports, for at most finalReportsTimeout. If the reports
+// include a successful run, the timeout starts only when the keeper is stopped, because losing them would repeat the
+// work.
 func (k *keeper) awaitFinalReports() {
 	k.queue.Close()
 	limit := time.NewTimer(finalReportsTimeout)
@@ -474,7 +476,7 @@ func (k *keeper) awaitFinalReports() {
 		select {
 		case <-k.unlinked:
 			return
-		case <-k.orders: // too late to execute
+		case <-k.orders: // the lane has closed, so orders are discarded
 		case e := <-k.events:
 			if _, stopped := e.(machine.Stopped); stopped {
 				limit.Reset(finalReportsTimeout)

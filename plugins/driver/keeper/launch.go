@@ -21,36 +21,36 @@ func (k *keeper) assemble(spawner *process.Spawner) []launch.Hook {
 	log := k.log
 	warn := k.output.warn
 	group := k.self.Group
-	awaitStore := func(ctx context.Context, run *linkpb.Run) context.Context { return k.awaitStore(ctx, run, false) }
+	awaitStore := func(ctx context.Context, run *linkpb.Run) context.Context { return k.withStoreWait(ctx, run, false) }
 	pins := &models.Pins{Spawner: spawner, Post: k.post}
 	k.parking = &models.Parking{Lane: k.cfg, Pins: pins, Spawner: spawner, Group: group, Post: k.post, Warn: warn, Log: log}
 	k.downloads = &hooks.Downloads{Lane: k.cfg, AwaitStore: awaitStore, Log: log}
-	k.checkpoints = &checkpoints.Uploader{Lane: k.cfg, Post: k.post, Log: log, Processes: func() []int { return k.ranks.remaining() }}
-	k.spawns.spawner = spawner
+	k.checkpoints = &checkpoints.Uploader{Lane: k.cfg, Post: k.post, Log: log, Processes: func() []int { return k.ranks.remainingPIDs() }}
+	k.extraCommands.spawner = spawner
 	k.ranks = &ranks{
-		dir: k.dir, cfg: k.cfg, group: group, spawner: spawner, spawns: k.spawns,
+		dir: k.dir, cfg: k.cfg, group: group, spawner: spawner, extraCommands: k.extraCommands,
 		output: k.output, post: k.post, postDiscards: k.parking.PostDiscards, log: log,
 		children: make(map[int]*process.Child), conns: make(map[int]*runner.Conn),
 	}
 	return []launch.Hook{
-		k.downloads, // may take long, so all checks follow it
+		k.downloads, // comes first because it may take long, and earlier checks would be stale afterwards
 		hooks.AllocID{},
 		pins,
 		k.parking,
-		&hooks.Isolation{Spawner: spawner}, // keeps the pins visible, and sets the user for what follows
+		&hooks.Isolation{Spawner: spawner}, // keeps the pinned files visible, and sets the user for the later hooks
 		hooks.Overrides{AwaitStore: awaitStore},
-		hooks.Image{Spawner: spawner}, // completes the program
+		hooks.Image{Spawner: spawner}, // adds the image's entrypoint and user to the program
 		hooks.Rendezvous{},
 		&hooks.MasterPort{},
-		&gpus.Hook{NVML: k.nvml, Group: group, Warn: warn, Spawner: spawner, Root: "/"},
+		&gpus.Hook{NVML: k.openNVML, Group: group, Warn: warn, Spawner: spawner, Root: "/"},
 		models.FileCheck{Pins: pins},
 		hooks.Directories{Checkpoints: k.checkpoints, Spawner: spawner, Warn: warn},
 		hooks.Inputs{AwaitStore: awaitStore},
-		hooks.MPI{Spawner: spawner, Shell: k.spawns.shellRunner, Post: k.post, Warn: warn},
+		hooks.MPI{Spawner: spawner, Shell: k.extraCommands.shellRunner, Post: k.post, Warn: warn},
 		hooks.NUMA{Root: "/"},
 		hooks.JobspecFiles{}, // needs the complete environment
 		hooks.Containers{},   // needs all mounts and files
-		hooks.Output{},       // records the files that the program has not written
+		hooks.Output{},       // records the existing files, so that they are not mistaken for output
 	}
 }
 
@@ -72,7 +72,7 @@ func (k *keeper) prepare(ctx context.Context, a machine.Prepare) error {
 
 // dispatch prepares a run, and sends it to all ranks.
 func (k *keeper) dispatch(ctx context.Context, a machine.Dispatch) machine.Dispatched {
-	k.clearing.Wait() // the run must not see the files of the gang before it
+	k.runCleanups.Wait() // the run must not see the files of the gang before it
 	c, err := k.hooks.PrepareRun(ctx, a)
 	if err == nil {
 		err = k.ranks.run(c, a.Run)
@@ -87,12 +87,12 @@ func (k *keeper) dispatch(ctx context.Context, a machine.Dispatch) machine.Dispa
 
 // stopRun ends a run's extra commands and its hooks' background work. It does not delete the run's files.
 func (k *keeper) stopRun() {
-	k.spawns.close(syscall.SIGKILL)
+	k.extraCommands.close(syscall.SIGKILL)
 	k.cancelRun()
 }
 
-// awaitStore returns a context whose transfers outlast an outage of the blob store. The
-// leader limits the wait by cancelling the run.
-func (k *keeper) awaitStore(ctx context.Context, run *linkpb.Run, result bool) context.Context {
-	return blob.WithOutageWait(ctx, func(err error) { k.post(machine.StoreWaiting{Run: run, Result: result, Err: err}) })
+// withStoreWait returns a context in which blob transfers wait out an outage of the store instead of failing. The
+// leader limits the wait by cancelling the run. isResult is true for the upload of a result.
+func (k *keeper) withStoreWait(ctx context.Context, run *linkpb.Run, isResult bool) context.Context {
+	return blob.WithOutageWait(ctx, func(err error) { k.post(machine.StoreWaiting{Run: run, Result: isResult, Err: err}) })
 }

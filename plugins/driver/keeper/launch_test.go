@@ -34,8 +34,8 @@ func newTestKeeper(t *testing.T, cfg lane.Config) *keeper {
 	cfg.Env = map[string]string{"PATH": os.Getenv("PATH")}
 	dir := lane.Dir(cfg.TaskDir)
 	log := hclog.NewNullLogger()
-	k := &keeper{spawns: new(spawns), dir: dir, cfg: cfg, log: log, output: newOutput(dir, cfg, log), events: make(chan machine.Event, 10)}
-	k.nvml = func() (gpus.NVML, error) { return unusedGPUs{}, nil }
+	k := &keeper{extraCommands: new(extraCommands), dir: dir, cfg: cfg, log: log, output: newOutput(dir, cfg, log), events: make(chan machine.Event, 10)}
+	k.openNVML = func() (gpus.NVML, error) { return unusedGPUs{}, nil }
 	k.hooks = launch.NewChain(dir, cfg, nil, log, k.assemble(theSpawner(t))...)
 	return k
 }

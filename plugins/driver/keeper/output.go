@@ -23,8 +23,8 @@ import (
 const (
 	// maxLineBytes is the length at which a longer line is split.
 	maxLineBytes = 64 << 10
-	// maxKeptBytes is the size at which an output file is rotated. One older file is kept.
-	maxKeptBytes = 8 << 20
+	// maxOutputFileBytes is the size at which an output file is rotated. One older file is kept.
+	maxOutputFileBytes = 8 << 20
 )
 
 // output collects the lines of all ranks, writes them to the lane's files, and forwards them to Nomad.
@@ -33,8 +33,8 @@ type output struct {
 	streams  map[string]*stream // stdout and stderr
 	gangLog  *gangLog
 	activity outputActivity
-	// first is the global number of the lane's first rank. Before the first run, ranks are labeled with their local number.
-	first atomic.Int64
+	// firstRank is the global number of the lane's first rank. Before the first run, ranks are labeled with their local number.
+	firstRank atomic.Int64
 	// secrets holds the secrets of the gang that the lane was last prepared for. Only that gang can use the lane
 	// until it is reset, and no process survives a reset.
 	secrets atomic.Pointer[mask.Secrets]
@@ -42,8 +42,8 @@ type output struct {
 
 // stream is a lane's standard output or standard error.
 type stream struct {
-	forward *forwarder
-	log     hclog.Logger
+	forwarder *forwarder
+	log       hclog.Logger
 
 	mu     sync.Mutex
 	file   logfile.Writer
@@ -54,7 +54,7 @@ func newStream(path, fifo string, log hclog.Logger) *stream {
 	if fifo == os.DevNull { // the template has disabled Nomad's log collection
 		fifo = ""
 	}
-	return &stream{forward: newForwarder(fifo), log: log, file: logfile.Writer{Path: path, MaxBytes: maxKeptBytes, Backups: 1}}
+	return &stream{forwarder: newForwarder(fifo), log: log, file: logfile.Writer{Path: path, MaxBytes: maxOutputFileBytes, Backups: 1}}
 }
 
 // write adds whole lines, which the caller must not modify afterwards. If the disk is full, the lines are lost but
@@ -67,8 +67,8 @@ func (s *stream) write(lines []byte) {
 		s.log.Warn("failed to capture a rank's output", "error", err)
 	}
 	s.failed = err != nil
-	if s.forward.path != "" {
-		s.forward.put(lines)
+	if s.forwarder.path != "" {
+		s.forwarder.put(lines)
 	}
 }
 
@@ -82,8 +82,8 @@ func newOutput(dir lane.Dir, c lane.Config, log hclog.Logger) *output {
 // run forwards lines until ctx ends.
 func (o *output) run(ctx context.Context) {
 	for _, s := range o.streams {
-		if s.forward.path != "" {
-			go s.forward.run(ctx)
+		if s.forwarder.path != "" {
+			go s.forwarder.run(ctx)
 		}
 	}
 }
@@ -91,7 +91,7 @@ func (o *output) run(ctx context.Context) {
 // flush waits until Nomad has all lines, or ctx ends.
 func (o *output) flush(ctx context.Context) {
 	for _, s := range o.streams {
-		s.forward.flush(ctx)
+		s.forwarder.flush(ctx)
 	}
 }
 
@@ -102,7 +102,7 @@ type rankOutput struct {
 	last atomic.Pointer[periodLine]
 }
 
-// periodLine is a line with the tap period in which it was written.
+// periodLine is a line of output, with the number of the period in which it was written. See the type period.
 type periodLine struct {
 	period int
 	text   string
@@ -132,10 +132,10 @@ func (o *output) copyLines(s *stream, local int, r *rankOutput) {
 	reader := bufio.NewReaderSize(&activityReader{pipe: r.pipe, local: local, activity: &o.activity}, maxLineBytes)
 	var selector errorLine
 	for {
-		period := r.pipe.reading
+		period := r.pipe.readPeriod
 		text, err := readLines(reader)
 		if len(text) > 0 {
-			s.write(withPrefix(fmt.Sprintf("rank %d | ", o.first.Load()+int64(local)), text))
+			s.write(withPrefix(fmt.Sprintf("rank %d | ", o.firstRank.Load()+int64(local)), text))
 			if last, found := selector.scan(time.Now(), period, text); found {
 				r.last.Store(&last)
 			}

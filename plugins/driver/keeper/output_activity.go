@@ -7,7 +7,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
-// outputActivity records that ranks print. It counts bytes, because a progress bar ends no line.
+// outputActivity records whether the ranks are printing output. It counts bytes and not lines, because a progress bar
+// prints no newline.
 type outputActivity struct {
 	bytes atomic.Int64
 	last  atomic.Pointer[rankLine]
@@ -37,7 +38,7 @@ type activityReader struct {
 
 func (r *activityReader) Read(p []byte) (int, error) {
 	n, err := r.pipe.Read(p)
-	if n == 0 || r.pipe.reading != r.pipe.current() { // earlier output belongs to another gang
+	if n == 0 || r.pipe.readPeriod != r.pipe.current() { // earlier output belongs to another gang
 		r.line = r.line[:0]
 		return n, err
 	}

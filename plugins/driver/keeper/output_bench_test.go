@@ -93,6 +93,6 @@ func printToLog(b *testing.B, source string) {
 	mustSucceed(b, pipe.Close())
 	<-rank.done
 	o.gangLog.switchTo(b.Context(), nil)
-	o.gangLog.running.Wait()
+	o.gangLog.uploadGroup.Wait()
 	o.flush(b.Context())
 }

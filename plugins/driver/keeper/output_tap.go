@@ -20,33 +20,33 @@ var errBoundary = errors.New("boundary between runs")
 // It masks secrets first, so no log or report gets them from a rank's output.
 type tap struct {
 	pipe syscall.RawConn
-	// reading is the period of the bytes that Read last returned. Only the reader uses it.
-	reading int
+	// readPeriod is the number of the period whose bytes Read last returned. Only the reading goroutine uses it.
+	readPeriod int
 
 	mu sync.Mutex
 	// periods holds the past periods that have bytes left in the pipe, then the current one.
 	periods []period
 	closed  bool
 	masker  *mask.Stream
-	// masked holds masked output of the period in reading. It is already in the log, but Read has yet to return it.
+	// masked holds masked output of readPeriod. It is already in the log, but Read has not returned it yet.
 	masked bytes.Buffer
 }
 
-// period is the interval between two calls of redirect. Its output goes to one destination.
+// period is the interval between two calls of redirect, which is typically one run. All of its output goes to one destination.
 type period struct {
-	number int
-	to     io.WriteCloser
-	unread int
+	number      int
+	destination io.WriteCloser
+	unreadBytes int
 }
 
-// unlogged receives output that belongs to no gang.
-type unlogged struct{}
+// discardLog is the destination of output that belongs to no gang.
+type discardLog struct{}
 
-func (unlogged) Write(p []byte) (int, error) { return len(p), nil }
-func (unlogged) Close() error                { return nil }
+func (discardLog) Write(p []byte) (int, error) { return len(p), nil }
+func (discardLog) Close() error                { return nil }
 
 func newTap(pipe syscall.RawConn, secrets *mask.Secrets, to io.WriteCloser) *tap {
-	return &tap{pipe: pipe, masker: secrets.NewStream(), periods: []period{{to: to}}}
+	return &tap{pipe: pipe, masker: secrets.NewStream(), periods: []period{{destination: to}}}
 }
 
 // redirect sends what the rank writes from now on to a new destination. The previous one is closed
@@ -61,16 +61,16 @@ func (t *tap) redirect(to io.WriteCloser) {
 	var unread int
 	_ = t.pipe.Control(func(fd uintptr) { unread, _ = unix.IoctlGetInt(int(fd), unix.TIOCINQ) }) // cannot fail on an open pipe
 	for _, p := range t.periods {
-		unread -= p.unread
+		unread -= p.unreadBytes
 	}
 	last := len(t.periods) - 1
-	next := period{number: t.periods[last].number + 1, to: to}
-	t.periods[last].unread = unread
+	next := period{number: t.periods[last].number + 1, destination: to}
+	t.periods[last].unreadBytes = unread
 	if unread <= 0 {
 		if last == 0 { // otherwise the masker holds the bytes of an earlier period
 			t.flush()
 		}
-		t.periods[last].to.Close()
+		t.periods[last].destination.Close()
 		t.periods = t.periods[:last]
 	}
 	t.periods = append(t.periods, next)
@@ -111,13 +111,13 @@ func (t *tap) readNow(fd int, p []byte) (int, error) {
 // fill reads once from the pipe, using buffer as scratch space.
 func (t *tap) fill(fd int, buffer []byte) error {
 	oldest := &t.periods[0]
-	if t.reading != oldest.number {
-		t.reading = oldest.number
+	if t.readPeriod != oldest.number {
+		t.readPeriod = oldest.number
 		return errBoundary
 	}
 	past := len(t.periods) > 1
 	if past {
-		buffer = buffer[:min(len(buffer), oldest.unread)]
+		buffer = buffer[:min(len(buffer), oldest.unreadBytes)]
 	}
 	n, err := unix.Read(fd, buffer) // the pipe is nonblocking
 	if err != nil {
@@ -132,10 +132,10 @@ func (t *tap) fill(fd int, buffer []byte) error {
 	if !past {
 		return nil
 	}
-	oldest.unread -= n
-	if oldest.unread == 0 {
+	oldest.unreadBytes -= n
+	if oldest.unreadBytes == 0 {
 		t.flush()
-		oldest.to.Close()
+		oldest.destination.Close()
 		t.periods = t.periods[1:]
 	}
 	return nil
@@ -148,7 +148,7 @@ func (t *tap) flush() { t.deliver(t.masker.Flush(nil)) }
 // deliver passes masked output to the log of the oldest period, and to the reader.
 func (t *tap) deliver(output []byte) {
 	if len(output) > 0 {
-		_, _ = t.periods[0].to.Write(output) // a log never fails a write
+		_, _ = t.periods[0].destination.Write(output) // a log never fails a write
 		t.masked.Write(output)
 	}
 }
@@ -158,7 +158,7 @@ func (t *tap) close() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, p := range t.periods {
-		p.to.Close()
+		p.destination.Close()
 	}
 	t.closed = true
 }

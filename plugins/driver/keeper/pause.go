@@ -16,8 +16,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// freezeLimit limits how long freezing is retried, because a successor may start 3 s after the lease has ended.
-const freezeLimit = 2 * time.Second
+// freezeTimeout limits how long freezing is retried, because the gang's next attempt may start 3 s after the lease has ended.
+const freezeTimeout = 2 * time.Second
 
 func (k *keeper) pause(a machine.Pause) {
 	if err := k.freezer.freeze(k.self.Group, k.dir, !k.cfg.SeesMounts()); err != nil {
@@ -47,8 +47,8 @@ func (k *keeper) resume(a machine.Resume) {
 	k.checkpoints.Resume()
 }
 
-// flushPaths flushes the file systems of paths in the background. The kernel would otherwise flush them up to 30 s
-// later, and overwrite the data of a successor.
+// flushPaths flushes the file systems of paths in the background, and returns a channel that is closed when it is
+// done. The kernel would otherwise flush them up to 30 s later, and could overwrite data of the gang's next attempt.
 func (k *keeper) flushPaths(paths []string) <-chan struct{} {
 	var flushing sync.WaitGroup
 	for _, path := range paths {
@@ -74,11 +74,11 @@ type freezer struct {
 
 // freeze suspends the lane's processes. If the lane has a launcher, it also searches outside the cgroup, because the
 // launcher may have a daemon start the ranks.
-func (f *freezer) freeze(group cgroup.Group, dir lane.Dir, launcher bool) error {
-	deadline := time.Now().Add(freezeLimit)
+func (f *freezer) freeze(group cgroup.Group, dir lane.Dir, hasLauncher bool) error {
+	deadline := time.Now().Add(freezeTimeout)
 	err := group.Freeze()
 	frozen := err == nil || errors.Is(err, cgroup.ErrFreezing)
-	if frozen && !launcher {
+	if frozen && !hasLauncher {
 		return nil
 	}
 	seen := make(map[int]bool)
@@ -141,8 +141,8 @@ func (f *freezer) thaw(group cgroup.Group) error {
 	return group.Thaw()
 }
 
-// killStopped kills the stopped processes. It must be called before the lane ends its processes, because that would
-// miss a descendant outside the cgroup that has changed its environment.
+// killStopped kills the processes that got SIGSTOP. It must be called before ranks.awaitTermination, which would miss a
+// descendant that is outside the cgroup and has changed its environment.
 func (f *freezer) killStopped() { f.signalStopped(syscall.SIGKILL) }
 
 // signalStopped signals the stopped processes, children first, so that no parent observes a stopped child.

@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// explain adds the process limit to a failure's text if the current run has reached it. Programs
-// report that only as "Resource temporarily unavailable" or "can't start new thread".
-func (r *ranks) explain(text string) string {
+// explainProcessLimit adds the process limit to a failure's text if the current run has reached that limit. Programs
+// report it only as "Resource temporarily unavailable" or "can't start new thread".
+func (r *ranks) explainProcessLimit(text string) string {
 	if int64(r.group.RefusedForks()) <= r.refusedForks.Load() {
 		return text
 	}

@@ -20,17 +20,17 @@ func (k *keeper) watchProgress(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
-		now, run := k.checkpoints.Progress()
-		now.Moved += k.downloads.Bytes()
-		if now.Moved != last.Moved || now.Files != last.Files {
+		progress, run := k.checkpoints.Progress()
+		progress.Moved += k.downloads.Bytes()
+		if progress.Moved != last.Moved || progress.Files != last.Files {
 			k.post(machine.CheckpointProgressed{})
 		}
 		printed := k.output.activity.bytes.Load()
-		if run != nil && (now != last || printed != lastPrinted) {
+		if run != nil && (progress != last || printed != lastPrinted) {
 			line := k.output.activity.latest()
 			k.post(machine.Active{Attempt: machine.AttemptOf(run), Local: line.local, LastLine: line.text})
 		}
-		last = now
+		last = progress
 		lastPrinted = printed
 	}
 }

@@ -28,7 +28,8 @@ import (
 const (
 	// drainTimeout is how long to wait for the remaining output of a dead rank. One of its children may hold the pipe open.
 	drainTimeout = 200 * time.Millisecond
-	// drainLimit replaces drainTimeout while lines still arrive, as from a filter behind `exec > >(...)`.
+	// drainLimit is the longest wait for that output while lines are still arriving, for example from a filter that a
+	// script started with `exec > >(...)`.
 	drainLimit = 2 * time.Second
 	// exitAfterCloseTimeout is how long a rank may take to exit after it has closed its socket.
 	exitAfterCloseTimeout = 2 * time.Second
@@ -38,25 +39,25 @@ var errEnding = errors.New("the lane is closing")
 
 // ranks owns the runner's processes and their sockets.
 type ranks struct {
-	dir     lane.Dir
-	cfg     lane.Config
-	group   cgroup.Group
-	spawner *process.Spawner
-	spawns  *spawns
-	output  *output
-	log     hclog.Logger
-	post    func(machine.Event)
-	// postDiscards is called before every event that ends a run, so that a missing file is not blamed on the gang,
-	// and no result comes from damaged weights.
+	dir           lane.Dir
+	cfg           lane.Config
+	group         cgroup.Group
+	spawner       *process.Spawner
+	extraCommands *extraCommands
+	output        *output
+	log           hclog.Logger
+	post          func(machine.Event)
+	// postDiscards posts an event if the cache has discarded damaged weights. It is called before every event that
+	// ends a run, so that a missing file is not blamed on the gang, and no result comes from damaged weights.
 	postDiscards func()
 	killSignal   atomic.Int32 // the current run's kill_signal, or 0
-	refusedForks atomic.Int64 // the cgroup's count before the current run
+	refusedForks atomic.Int64 // how many forks the cgroup had refused before the current run
 
-	mu       sync.Mutex
-	children map[int]*process.Child // by local rank
-	conns    map[int]*runner.Conn
-	endGrace context.CancelFunc // nil until the lane closes
-	dead     map[int]bool       // the ranks that had already exited when the lane began to close
+	mu                sync.Mutex
+	children          map[int]*process.Child // keyed by local rank, as is conns
+	conns             map[int]*runner.Conn
+	endGrace          context.CancelFunc // ends the grace period; nil until the lane closes
+	exitedBeforeClose map[int]bool       // the ranks that had already exited when the lane began to close
 }
 
 // startResident starts a rank that speaks the protocol.
@@ -80,13 +81,13 @@ func (r *ranks) startResident(ctx context.Context, c *launch.Config, local int) 
 }
 
 // start starts a rank for one run or, with a zero attempt, for the life of the lane. It does not wait for a file
-// system while it holds mu, because end needs mu too.
+// system while it holds mu, because terminate needs mu too.
 func (r *ranks) start(c *launch.Config, local int, attempt runner.Attempt) (*process.Child, error) {
 	command, err := c.Rank(local)
 	if err != nil {
 		return nil, err
 	}
-	reached, err := r.spawner.Prepare(command)
+	prepared, err := r.spawner.Prepare(command)
 	if err != nil {
 		return nil, c.StartError(local, err)
 	}
@@ -106,7 +107,7 @@ func (r *ranks) start(c *launch.Config, local int, attempt runner.Attempt) (*pro
 		return nil, errEnding
 	}
 	kills := r.group.OOMKills()
-	child, err := reached.Start(out, errOut)
+	child, err := prepared.Start(out, errOut)
 	if err != nil {
 		return nil, c.StartError(local, err)
 	}
@@ -122,13 +123,13 @@ func (r *ranks) start(c *launch.Config, local int, attempt runner.Attempt) (*pro
 func (r *ranks) watch(local int, attempt runner.Attempt, child *process.Child, oomKills int, outputs ...*rankOutput) {
 	<-child.Done()
 	r.mu.Lock()
-	beforeStop := r.endGrace == nil || r.dead[local]
+	beforeStop := r.endGrace == nil || r.exitedBeforeClose[local]
 	r.mu.Unlock()
 	exit := child.Exit()
-	if !beforeStop || exit.Signal != 0 { // a peer's resulting exit must not be reported first
+	if !beforeStop || exit.Signal != 0 { // do not wait long, or the resulting exit of a peer would be reported first
 		drainOutputs(outputs, 0)
 	} else if !drainOutputs(outputs, drainLimit) {
-		r.output.warn(fmt.Sprintf("rank %d exited before its background processes, which end with the attempt", int(r.output.first.Load())+local))
+		r.output.warn(fmt.Sprintf("rank %d exited before its background processes, which end with the attempt", int(r.output.firstRank.Load())+local))
 	}
 	r.log.Info("rank exited", "rank", local, "pid", child.PID, "code", exit.Code, "signal", int(exit.Signal))
 	if beforeStop {
@@ -136,7 +137,7 @@ func (r *ranks) watch(local int, attempt runner.Attempt, child *process.Child, o
 	}
 	lastLine := outputs[len(outputs)-1].lastLine()
 	if exit.Code != 0 {
-		lastLine = r.explain(lastLine)
+		lastLine = r.explainProcessLimit(lastLine)
 	}
 	r.post(machine.Exited{
 		Local: local, Exit: exit, LastLine: lastLine,
@@ -184,17 +185,17 @@ func (r *ranks) listen(ctx context.Context, local int, listener *runner.Listener
 		case runner.Result, runner.Failure, runner.Loaded, runner.ModelError, runner.Ready:
 			r.postDiscards()
 		}
-		if failure, is := message.(runner.Failure); is {
-			failure.Message = r.explain(failure.Message)
+		if failure, ok := message.(runner.Failure); ok {
+			failure.Message = r.explainProcessLimit(failure.Message)
 			message = failure
 		}
 		r.post(machine.RankMessage{Local: local, Message: message})
 	}
 }
 
-// run sends a run to resident ranks, or starts ranks for it. Then it allows extra commands.
+// run sends a run to resident ranks, or starts ranks for it. Then it enables the extra commands of `gangd exec` and mpirun.
 func (r *ranks) run(c *launch.Config, run *linkpb.Run) error {
-	r.output.first.Store(int64(run.GetFirstRank()))
+	r.output.firstRank.Store(int64(run.GetFirstRank()))
 	r.output.activity.last.Store(nil)
 	r.refusedForks.Store(int64(r.group.RefusedForks()))
 	r.killSignal.Store(int32(c.KillSignal()))
@@ -211,7 +212,7 @@ func (r *ranks) run(c *launch.Config, run *linkpb.Run) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.endGrace == nil {
-		r.spawns.open(machine.AttemptOf(run), exec, refusal)
+		r.extraCommands.open(machine.AttemptOf(run), exec, refusal)
 	}
 	return nil
 }
@@ -263,9 +264,9 @@ func (r *ranks) processes() (children []*process.Child) {
 	return children
 }
 
-// heldBytes returns the resident memory of all ranks that are still running. In a lane that parks models, mapped
-// files do not count, because they change with the models.
-func (r *ranks) heldBytes(parks bool) uint64 {
+// rssBytes returns the resident memory of all ranks that are still running. In a lane that parks models, mapped files
+// do not count, because they change with the models.
+func (r *ranks) rssBytes(parks bool) uint64 {
 	sum := uint64(0)
 	for _, child := range r.processes() {
 		if parks {

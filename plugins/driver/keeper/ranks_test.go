@@ -123,7 +123,7 @@ func TestEnd_MarksEarlierExits(t *testing.T) {
 			if err := syscall.Kill(child.PID, syscall.SIGKILL); err != nil {
 				t.Fatal(err)
 			}
-			eventually(t, "the rank is dead", func() bool { return deadOf(k.ranks.children)[0] })
+			eventually(t, "the rank is dead", func() bool { return exitedByRank(k.ranks.children)[0] })
 		}
 		k.perform(t.Context(), t0, machine.Terminate{})
 		var e machine.Exited

@@ -29,12 +29,13 @@ type relay struct {
 	steadyInterval time.Duration
 }
 
+// rankSteps holds the unsent steps of one rank.
 type rankSteps struct {
-	sent    time.Time
-	arrived time.Time // when the oldest unsent step arrived
-	pending *linkpb.KeeperReport
-	// held is true if pending waits for a later step. The leader derives the step time from the arrival times of
-	// reports, so a report should be sent when a step ends.
+	sentAt    time.Time
+	arrivedAt time.Time // when the oldest unsent step arrived
+	pending   *linkpb.KeeperReport
+	// held is true if the pending report is held back until a later step ends. The leader derives the step time from
+	// the arrival times of reports, so a report should be sent at the end of a step and not by a timer.
 	held bool
 }
 
@@ -68,10 +69,10 @@ func (r *relay) send(now time.Time, report *linkpb.KeeperReport) {
 		step.Past = pastSteps(rank.pending.GetStep())
 	}
 	if rank.pending == nil || rank.held {
-		rank.arrived = now
+		rank.arrivedAt = now
 	}
 	rank.pending = report
-	rank.held = !now.Before(r.steadyAt) && now.Sub(rank.sent) < r.steadyInterval && len(step.Past) < maxPastSteps/2
+	rank.held = !now.Before(r.steadyAt) && now.Sub(rank.sentAt) < r.steadyInterval && len(step.Past) < maxPastSteps/2
 	r.flush(now, false)
 }
 
@@ -99,7 +100,7 @@ func (r *relay) flush(now time.Time, all bool) {
 			report.GetStep().Others = append(report.GetStep().Others, &linkpb.RankStep{
 				Rank: s.GetRank(), I: s.GetI(), Millis: s.GetMillis(), Crc: s.GetCrc(), Finite: s.GetFinite(), Past: s.GetPast()})
 		}
-		*rank = rankSteps{sent: now}
+		*rank = rankSteps{sentAt: now}
 	}
 	if report != nil {
 		r.put(report)
@@ -108,32 +109,33 @@ func (r *relay) flush(now time.Time, all bool) {
 
 // due returns when flush next has something to send, or the zero time if nothing is pending.
 func (r *relay) due() time.Time {
-	due := r.dueUnheld()
+	due := r.dueIgnoringHeld()
 	for _, rank := range r.ranks {
 		// A held step needs a deadline, in case no later step arrives.
-		if at := rank.sent.Add(2 * r.steadyInterval); rank.held && (due.IsZero() || at.Before(due)) {
+		if at := rank.sentAt.Add(2 * r.steadyInterval); rank.held && (due.IsZero() || at.Before(due)) {
 			due = at
 		}
 	}
 	return due
 }
 
-func (r *relay) dueUnheld() time.Time {
+// dueIgnoringHeld returns when the pending reports that are not held back are due, or the zero time if there are none.
+func (r *relay) dueIgnoringHeld() time.Time {
 	var due, arrived time.Time
-	missing := false
+	awaitsRanks := false
 	for _, rank := range r.ranks {
 		if rank.pending == nil || rank.held {
-			missing = true
+			awaitsRanks = true
 			continue
 		}
-		if at := rank.sent.Add(stepInterval); due.IsZero() || at.Before(due) {
+		if at := rank.sentAt.Add(stepInterval); due.IsZero() || at.Before(due) {
 			due = at
 		}
-		if arrived.IsZero() || rank.arrived.Before(arrived) {
-			arrived = rank.arrived
+		if arrived.IsZero() || rank.arrivedAt.Before(arrived) {
+			arrived = rank.arrivedAt
 		}
 	}
-	if at := arrived.Add(stepBatchDelay); missing && !due.IsZero() && at.After(due) {
+	if at := arrived.Add(stepBatchDelay); awaitsRanks && !due.IsZero() && at.After(due) {
 		return at
 	}
 	return due

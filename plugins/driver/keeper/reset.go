@@ -18,14 +18,15 @@ import (
 // resetTimeout limits how long deleting a gang's files delays the gang's end. A lane that needs longer closes instead.
 const resetTimeout = 3 * time.Second
 
-// memorySlack allows for the kernel's own memory, and for the delay of its statistics.
+// memorySlack is how much memory may stay in use after a reset. It allows for the kernel's own memory, and for the
+// delay of its statistics.
 const memorySlack = 8 << 20
 
 // resetter returns a lane to its state before its first gang, so that the hooks can prepare it again.
 type resetter struct {
 	hooks *launch.Chain
 	ranks *ranks
-	// scripts is read-locked while one of Nomad's commands runs. They can start at any time.
+	// scripts is read-locked while one of Nomad's commands, such as a script check, runs. Those commands can start at any time.
 	scripts sync.RWMutex
 	// vacant is true between two gangs, when Nomad's commands are refused.
 	vacant atomic.Bool
@@ -65,7 +66,7 @@ func (r *resetter) reset() error {
 func (r *resetter) restore() error {
 	r.scripts.Lock()
 	defer r.scripts.Unlock()
-	if len(r.ranks.started()) > 0 {
+	if len(r.ranks.lanePIDs()) > 0 {
 		return errors.New("it still has processes")
 	}
 	r.hooks.Reset()
@@ -94,7 +95,7 @@ func (k *keeper) resetLane(actions []machine.Action) []machine.Action {
 		return actions
 	}
 	k.stopRun()
-	k.cancelStore() // frees its context
+	k.cancelStore() // only releases the context's resources
 	err := k.resetter.reset()
 	for _, a := range actions {
 		if report, _ := a.(machine.Report); report.GetEnded() != nil && err != nil {

@@ -21,9 +21,10 @@ func secretsOf(run *linkpb.Run) *mask.Secrets {
 	return mask.New(values...)
 }
 
-// maskEvent masks the texts that can quote a runner, its command or its environment. The machine builds all reports
-// and task events from its input, and truncates texts, so masking its output could miss a part of a value.
-// Lines of the ranks' output need nothing here, because tap has masked them.
+// maskEvent masks secrets in an event's texts that can quote a runner, its command or its environment.
+//
+// Masking applies to the machine's input and not to its output, because the machine truncates texts, and a truncated
+// secret would not be recognized. The ranks' output lines need no masking here, because tap has already masked them.
 func maskEvent(secrets *mask.Secrets, event machine.Event) machine.Event {
 	if secrets == nil {
 		return event

@@ -147,7 +147,7 @@ func TestTap_WithheldOutputStaysWithItsRun(t *testing.T) {
 		readOnce := func() error {
 			buffer := make([]byte, 64)
 			n, err := pipe.Read(buffer)
-			byPeriod[pipe.reading] += string(buffer[:n])
+			byPeriod[pipe.readPeriod] += string(buffer[:n])
 			return err
 		}
 

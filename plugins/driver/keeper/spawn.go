@@ -17,11 +17,11 @@ import (
 	"github.com/gangd/gangd/plugins/driver/rsh"
 )
 
-// maxSpawned limits the extra commands that run concurrently in a lane. Their children do not count.
-const maxSpawned = 64
+// maxExtraCommands limits the extra commands that run concurrently in a lane. Their children do not count.
+const maxExtraCommands = 64
 
 var (
-	errSpawnLimit = fmt.Errorf("the lane already runs %d further commands, which is the limit; wait for one to end", maxSpawned)
+	errSpawnLimit = fmt.Errorf("the lane already runs %d further commands, which is the limit; wait for one to end", maxExtraCommands)
 	errNotRunning = errors.New("the lane is not running this attempt")
 )
 
@@ -32,18 +32,19 @@ type spawnRequest struct {
 	Argv []string
 	// Stdio is not closed by spawn. The caller closes it.
 	Stdio process.Stdio
-	// Term is the value of TERM, if it is not empty.
+	// TerminalType is the value of the TERM variable. If it is empty, TERM is not set.
 	Term string
 }
 
-// spawned is a process that spawn started. Its exit does not affect the gang.
-type spawned struct {
+// extraProcess is the process of an extra command. Its exit does not affect the gang.
+type extraProcess struct {
 	*process.Child
 	terminal bool
 }
 
-// spawns owns the extra commands of the current attempt, which `gangd exec` and mpirun start.
-type spawns struct {
+// extraCommands starts and tracks the commands that run beside the ranks of the current attempt. `gangd exec` and
+// mpirun request them.
+type extraCommands struct {
 	spawner *process.Spawner
 
 	// mu is held from the check of the attempt to the fork, so nothing starts after close.
@@ -51,17 +52,17 @@ type spawns struct {
 	attempt runner.Attempt // zero between attempts
 	refusal error
 	exec    launch.Exec
-	running map[*spawned]bool
+	running map[*extraProcess]bool
 }
 
 // spawn starts a process with the user, cgroup, isolation, environment, directories and image or
 // launcher of local rank 0. The process ends with the attempt at the latest.
-func (s *spawns) spawn(request spawnRequest) (*spawned, error) {
+func (s *extraCommands) spawn(request spawnRequest) (*extraProcess, error) {
 	command, err := s.command(request)
 	if err != nil {
 		return nil, err
 	}
-	reached, err := s.spawner.Prepare(command)
+	prepared, err := s.spawner.Prepare(command)
 	if err != nil {
 		return nil, err
 	}
@@ -70,20 +71,20 @@ func (s *spawns) spawn(request spawnRequest) (*spawned, error) {
 	if s.attempt != request.Attempt {
 		return nil, errNotRunning
 	}
-	maps.DeleteFunc(s.running, func(p *spawned, _ bool) bool { return p.Exited() })
-	if len(s.running) >= maxSpawned {
+	maps.DeleteFunc(s.running, func(p *extraProcess, _ bool) bool { return p.Exited() })
+	if len(s.running) >= maxExtraCommands {
 		return nil, errSpawnLimit
 	}
-	child, err := reached.StartWith(request.Stdio)
+	child, err := prepared.StartWith(request.Stdio)
 	if err != nil {
 		return nil, err
 	}
-	p := &spawned{Child: child, terminal: request.Stdio.Terminal}
+	p := &extraProcess{Child: child, terminal: request.Stdio.Terminal}
 	s.running[p] = true
 	return p, nil
 }
 
-func (s *spawns) command(request spawnRequest) (c process.Command, err error) {
+func (s *extraCommands) command(request spawnRequest) (c process.Command, err error) {
 	s.mu.Lock()
 	attempt := s.attempt
 	refusal := s.refusal
@@ -100,25 +101,25 @@ func (s *spawns) command(request spawnRequest) (c process.Command, err error) {
 	return exec(request.Argv, request.Term), nil
 }
 
-// canSpawn returns the error that spawn would return for any command in this attempt, or nil.
-func (s *spawns) canSpawn(attempt runner.Attempt) error {
+// checkSpawn returns the error that spawn would return for any command in this attempt, or nil.
+func (s *extraCommands) checkSpawn(attempt runner.Attempt) error {
 	_, err := s.command(spawnRequest{Attempt: attempt, Argv: []string{"true"}})
 	return err
 }
 
 // open enables spawn for an attempt. If refusal is not nil, spawn returns that error instead.
-func (s *spawns) open(attempt runner.Attempt, exec launch.Exec, refusal error) {
+func (s *extraCommands) open(attempt runner.Attempt, exec launch.Exec, refusal error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.attempt = attempt
 	s.exec = exec
 	s.refusal = refusal
-	s.running = make(map[*spawned]bool)
+	s.running = make(map[*extraProcess]bool)
 }
 
 // close disables spawn, and signals its processes. Those with a terminal also get SIGHUP,
 // because interactive shells ignore SIGTERM.
-func (s *spawns) close(signal syscall.Signal) {
+func (s *extraCommands) close(signal syscall.Signal) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.attempt = runner.Attempt{}
@@ -130,9 +131,9 @@ func (s *spawns) close(signal syscall.Signal) {
 	}
 }
 
-// shellRunner spawns the commands of the remote shell. As with ssh, a command lasts until it has
-// exited and its output is closed.
-func (s *spawns) shellRunner(run *linkpb.Run) rsh.Runner {
+// shellRunner returns the function that runs the commands of mpirun's remote shell. As with ssh, a command lasts
+// until it has exited and its output is closed.
+func (s *extraCommands) shellRunner(run *linkpb.Run) rsh.Runner {
 	return func(ctx context.Context, command string, stdio rsh.Stdio) (int, error) {
 		files, err := openExecFiles(false)
 		if err != nil {

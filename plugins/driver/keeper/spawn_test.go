@@ -28,7 +28,7 @@ func (k *spawnLane) open(t *testing.T, run *linkpb.Run) {
 		t.Fatal(err)
 	}
 	exec, refusal := c.Exec()
-	k.spawns.open(machine.AttemptOf(run), exec, refusal)
+	k.extraCommands.open(machine.AttemptOf(run), exec, refusal)
 }
 
 // newSpawnLane returns a lane that allows further commands, and a run for it.
@@ -41,7 +41,7 @@ func newSpawnLane(t *testing.T) (*spawnLane, *linkpb.Run) {
 			t.Fatal(err)
 		}
 	}
-	t.Cleanup(func() { k.spawns.close(syscall.SIGKILL); _ = k.ranks.stop(t.Context(), 0) })
+	t.Cleanup(func() { k.extraCommands.close(syscall.SIGKILL); _ = k.ranks.stop(t.Context(), 0) })
 	return k, &linkpb.Run{Gang: "g", Attempt: 1, FirstRank: 3, Tenant: "acme", SingleUse: true}
 }
 
@@ -51,7 +51,7 @@ func TestSpawn_RunsLikeRankZero(t *testing.T) {
 	in, feed, _ := os.Pipe()
 	read, out, _ := os.Pipe()
 	defer read.Close()
-	p, err := k.spawns.spawn(spawnRequest{
+	p, err := k.extraCommands.spawn(spawnRequest{
 		Attempt: machine.AttemptOf(run), Stdio: process.Stdio{In: in, Out: out, Err: out}, Term: "vt100",
 		Argv: []string{"sh", "-c", `read x; echo $x $RANK $TERM $PWD "$0"; exit 7`, "${RANK}"},
 	})
@@ -79,7 +79,7 @@ func TestSpawn_Refusals(t *testing.T) {
 			k, run := newSpawnLane(t)
 			change(k, run)
 			k.open(t, run)
-			if _, err := k.spawns.spawn(spawnRequest{Attempt: machine.AttemptOf(run), Argv: []string{"true"}}); !errors.Is(err, launch.ErrExecForbidden) {
+			if _, err := k.extraCommands.spawn(spawnRequest{Attempt: machine.AttemptOf(run), Argv: []string{"true"}}); !errors.Is(err, launch.ErrExecForbidden) {
 				t.Errorf("got %v", err)
 			}
 		})
@@ -89,26 +89,26 @@ func TestSpawn_Refusals(t *testing.T) {
 func TestSpawn_LimitedAndEndedWithAttempt(t *testing.T) {
 	k, run := newSpawnLane(t)
 	request := spawnRequest{Attempt: machine.AttemptOf(run), Argv: []string{"sleep", "600"}}
-	if _, err := k.spawns.spawn(request); !errors.Is(err, errNotRunning) {
+	if _, err := k.extraCommands.spawn(request); !errors.Is(err, errNotRunning) {
 		t.Errorf("before the attempt: %v", err)
 	}
 	k.open(t, run)
-	var all []*spawned
-	for range maxSpawned {
-		p, err := k.spawns.spawn(request)
+	var all []*extraProcess
+	for range maxExtraCommands {
+		p, err := k.extraCommands.spawn(request)
 		if err != nil {
 			t.Fatal(err)
 		}
 		all = append(all, p)
 	}
-	if _, err := k.spawns.spawn(request); !errors.Is(err, errSpawnLimit) {
+	if _, err := k.extraCommands.spawn(request); !errors.Is(err, errSpawnLimit) {
 		t.Errorf("over the limit: %v", err)
 	}
-	k.spawns.close(syscall.SIGTERM)
+	k.extraCommands.close(syscall.SIGTERM)
 	for _, p := range all {
 		<-p.Done()
 	}
-	if _, err := k.spawns.spawn(request); !errors.Is(err, errNotRunning) {
+	if _, err := k.extraCommands.spawn(request); !errors.Is(err, errNotRunning) {
 		t.Errorf("after the attempt: %v", err)
 	}
 }

@@ -28,7 +28,7 @@ var extensionRule = regexp.MustCompile(`^\.[a-z0-9]{1,10}$`)
 func (k *keeper) store(ctx context.Context, a machine.Store) machine.Stored {
 	e := machine.Stored{Attempt: machine.AttemptOf(a.Run)}
 	if k.cfg.Resident() {
-		e.Artifact, e.Thumbnail, e.Err = storeResults(k.awaitStore(ctx, a.Run, true), a.Run, a.Results, k.cfg.TaskDir)
+		e.Artifact, e.Thumbnail, e.Err = storeResults(k.withStoreWait(ctx, a.Run, true), a.Run, a.Results, k.cfg.TaskDir)
 	} else {
 		e.Err = k.ranks.stop(ctx, a.Grace) // stops workers, and children that the ranks left behind
 		if e.Err == nil {
@@ -41,22 +41,22 @@ func (k *keeper) store(ctx context.Context, a machine.Store) machine.Stored {
 	if warning := e.Artifact.GetWarning(); warning != "" {
 		k.output.warn("output: " + warning)
 	}
-	e.HeldBytes = k.ranks.heldBytes(k.parking.Accepted())
+	e.HeldBytes = k.ranks.rssBytes(k.parking.Accepted())
 	return e
 }
 
-// storeResults stores the files of the first result that names any. They must be below the run's
-// output directory, because the keeper may read what the runner may not.
+// storeResults uploads the files of the first result that names a file. They must be below the run's output
+// directory, because the keeper can read files that the runner must not read.
 func storeResults(ctx context.Context, run *linkpb.Run, results []runner.Result, taskDir string) (artifact, thumbnail *linkpb.Artifact, err error) {
 	i := slices.IndexFunc(results, func(r runner.Result) bool { return r.Path != "" })
 	if i < 0 {
 		return nil, nil, nil
 	}
-	to, err := blob.Open(ctx, run.GetBlobUrl())
+	bucket, err := blob.Open(ctx, run.GetBlobUrl())
 	if err != nil {
 		return nil, nil, err
 	}
-	defer to.Close()
+	defer bucket.Close()
 	result := results[i]
 	output := taskdir.RunOutput(run)
 	root, err := taskdir.Open(taskDir, output)
@@ -69,9 +69,9 @@ func storeResults(ctx context.Context, run *linkpb.Run, results []runner.Result,
 			var files dirtar.Listing
 			defer files.Close()
 			files.Add(ctx, dirtar.Source{Root: dir, Paths: []string{at}})
-			return storeDirectory(ctx, to, gang.ID(run.GetGang()), &files)
+			return storeDirectory(ctx, bucket, gang.ID(run.GetGang()), &files)
 		}
-		a, err := storeFile(ctx, to, gang.ID(run.GetGang()), root, filepath.Join(taskDir, output), path, contentType)
+		a, err := storeFile(ctx, bucket, gang.ID(run.GetGang()), root, filepath.Join(taskDir, output), path, contentType)
 		if err != nil {
 			err = fmt.Errorf("store the result %s: %w", path, err)
 		}
@@ -88,7 +88,7 @@ func storeResults(ctx context.Context, run *linkpb.Run, results []runner.Result,
 }
 
 // storeFile uploads the file at path as a result of a gang. The file must be below root, whose absolute path is rootPath.
-func storeFile(ctx context.Context, to *blob.Store, id gang.ID, root *os.Root, rootPath, path, contentType string) (gang.Artifact, error) {
+func storeFile(ctx context.Context, bucket *blob.Store, id gang.ID, root *os.Root, rootPath, path, contentType string) (gang.Artifact, error) {
 	name, f, err := taskdir.OpenFile(root, rootPath, path)
 	if err != nil {
 		return gang.Artifact{}, fmt.Errorf("%w: the path must be inside the run's output_dir %s: %w", dirtar.ErrInvalid, rootPath, err)
@@ -99,7 +99,7 @@ func storeFile(ctx context.Context, to *blob.Store, id gang.ID, root *os.Root, r
 		extension = ""
 	}
 	contentType = cmp.Or(contentType, mime.TypeByExtension(extension))
-	return to.PutContent(ctx, gang.ResultPrefix(id), f, extension, machine.Clip(contentType, machine.MaxNameBytes))
+	return bucket.PutContent(ctx, gang.ResultPrefix(id), f, extension, machine.Clip(contentType, machine.MaxNameBytes))
 }
 
 // openSubdirectory opens path if it names a directory in root, whose absolute path is rootPath. It returns the
@@ -123,8 +123,8 @@ func openSubdirectory(root *os.Root, rootPath, path string) (*os.Root, string) {
 }
 
 // storeDirectory stores files as a tar archive.
-func storeDirectory(ctx context.Context, to *blob.Store, id gang.ID, files *dirtar.Listing) (*linkpb.Artifact, error) {
-	a, err := delivery.PutArchive(ctx, to, id, files)
+func storeDirectory(ctx context.Context, bucket *blob.Store, id gang.ID, files *dirtar.Listing) (*linkpb.Artifact, error) {
+	a, err := delivery.PutArchive(ctx, bucket, id, files)
 	if err != nil {
 		return nil, fmt.Errorf("store the output directory: %w", err)
 	}

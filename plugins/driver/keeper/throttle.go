@@ -12,16 +12,17 @@ import (
 // throttlePollInterval is how often a keeper checks why its GPUs' clocks are throttled.
 const throttlePollInterval = 5 * time.Second
 
-// watchThrottling opens NVML, and reports to gangd why busy GPUs are throttled. Opening NVML is slow, and overlaps
-// with the admission. If a GPU hangs, NVML hangs too, and so does this function.
+// watchThrottling polls NVML, and reports to gangd why the GPUs of a busy lane are throttled. It must run in its own
+// goroutine, because NVML hangs if a GPU hangs. Its first poll also opens NVML, so that this slow step runs
+// concurrently with the lane's admission.
 func (k *keeper) watchThrottling(ctx context.Context) {
-	known := throttleState{}
+	reported := throttleState{}
 	tick := time.NewTicker(throttlePollInterval)
 	defer tick.Stop()
 	for {
-		gpus, err := k.nvml()
-		if err == nil && k.admit().GetState() == linkpb.LaneState_LANE_STATE_BUSY {
-			for _, changed := range known.poll(gpus.Throttle, k.cfg.GPUs) {
+		nvml, err := k.openNVML()
+		if err == nil && k.admitMessage().GetState() == linkpb.LaneState_LANE_STATE_BUSY {
+			for _, changed := range reported.poll(nvml.Throttle, k.cfg.GPUs) {
 				k.queue.Put(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Clocks{Clocks: changed}})
 			}
 		}
@@ -38,12 +39,12 @@ type throttleState map[string][]string
 
 // poll queries the GPUs, and returns those whose throttle reasons have changed. If a query fails, that GPU keeps its
 // previous reasons.
-func (c throttleState) poll(throttle func(uuid string) ([]string, error), gpus []lane.GPU) []*linkpb.Clocks {
+func (s throttleState) poll(queryReasons func(uuid string) ([]string, error), gpus []lane.GPU) []*linkpb.Clocks {
 	var changed []*linkpb.Clocks
 	for _, g := range gpus {
-		reasons, err := throttle(g.UUID)
-		if err == nil && !slices.Equal(reasons, c[g.UUID]) {
-			c[g.UUID] = reasons
+		reasons, err := queryReasons(g.UUID)
+		if err == nil && !slices.Equal(reasons, s[g.UUID]) {
+			s[g.UUID] = reasons
 			changed = append(changed, &linkpb.Clocks{GpuUuid: g.UUID, Reasons: reasons})
 		}
 	}

@@ -107,7 +107,7 @@ func (c torchrunCase) printEnv(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	reached, err := theSpawner(t).Prepare(rank)
+	prepared, err := theSpawner(t).Prepare(rank)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,7 +116,7 @@ func (c torchrunCase) printEnv(t *testing.T) string {
 		t.Fatal(err)
 	}
 	defer output.Close()
-	child, err := reached.Start(output, output)
+	child, err := prepared.Start(output, output)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,8 +14,9 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// markUnflushed marks the lane before a run whose tier waits for lost writers. The driver then reports the lane as
-// live until it has flushed the file systems after the lane's end, even if the keeper is killed.
+// markUnflushed records that the lane may leave unflushed writes on network storage. It applies to runs whose tier
+// waits for lost writers, which are earlier attempts that may still write. The driver then reports the lane as live
+// until it has flushed the file systems after the lane's end, even if the keeper is killed.
 func (k *keeper) markUnflushed(run *linkpb.Run) {
 	if !run.GetFlushAfterClose() || k.localHost {
 		return
@@ -28,20 +29,20 @@ func (k *keeper) markUnflushed(run *linkpb.Run) {
 
 // writeBack flushes the file system of a path, and the network file systems below it.
 func (k *keeper) writeBack(path string) error {
-	all := func() error {
+	syncAll := func() error {
 		resolved, err := filepath.EvalSymlinks(path)
 		if err != nil {
 			return err
 		}
-		below, err := process.RemoteMountsBelow(resolved)
-		for _, point := range slices.Compact(append([]string{resolved}, below...)) {
+		submounts, err := process.RemoteMountsBelow(resolved)
+		for _, point := range slices.Compact(append([]string{resolved}, submounts...)) {
 			err = errors.Join(err, syncFileSystem(point))
 		}
 		return err
 	}
-	err := all()
-	if errors.Is(err, os.ErrPermission) { // as with root_squash
-		return k.hooks.Latest().Task().User.Do(all)
+	err := syncAll()
+	if errors.Is(err, os.ErrPermission) { // NFS with root_squash denies root, so retry as the task's user
+		return k.hooks.Latest().Task().User.Do(syncAll)
 	}
 	return err
 }

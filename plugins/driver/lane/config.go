@@ -52,7 +52,7 @@ type Config struct {
 	Protocol     string        `json:"protocol"`
 	KillGrace    time.Duration `json:"kill_grace_ns"`
 	ReadyTimeout time.Duration `json:"ready_timeout_ns"`
-	// StopTimeout is 0 for the default limits.
+	// StopTimeout is the template's stop_timeout, or 0 for the default limits.
 	StopTimeout    time.Duration `json:"stop_timeout_ns,omitempty"`
 	PrivateNetwork bool          `json:"private_network,omitempty"`
 	LoadTogether   bool          `json:"load_together,omitempty"`
@@ -146,9 +146,9 @@ type Node struct {
 	StateDir string `json:"state_dir,omitempty"`
 	// WeightsDir is the directory of the weights cache.
 	WeightsDir string `json:"weights_dir,omitempty"`
-	// Rails are the names of the RDMA adapters next to the GPUs, by index.
+	// Rails holds the name of the RDMA adapter next to each GPU, indexed by the GPU's index.
 	Rails []string `json:"rails,omitempty"`
-	// Ports is zero without port_range.
+	// Ports is the port_range setting, or zero if that is not set.
 	Ports portrange.Range `json:"ports,omitzero"`
 }
 
@@ -204,6 +204,6 @@ func (c Config) MountTargets() (paths []string) {
 	return paths
 }
 
-// SeesMounts reports whether the ranks are certain to see the keeper's mounts. They are not behind a launcher, which
-// may have a daemon start them, as Docker does.
+// SeesMounts reports whether the ranks are certain to see the keeper's mounts. That is not certain behind a launcher,
+// which may have a daemon start them, as Docker does.
 func (c Config) SeesMounts() bool { return c.LauncherLen == 0 }

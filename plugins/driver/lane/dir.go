@@ -88,10 +88,10 @@ func (d Dir) Lock() (*os.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("lock a lane: %w", err)
 	}
-	return f, d.take(f)
+	return f, d.tryLock(f)
 }
 
-func (d Dir) take(f *os.File) error {
+func (d Dir) tryLock(f *os.File) error {
 	err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	if errors.Is(err, unix.EWOULDBLOCK) {
 		err = ErrLocked
@@ -109,7 +109,7 @@ func (d Dir) Inherit(fd int) (*os.File, error) {
 	if f == nil {
 		return nil, fmt.Errorf("lock lane %s: a keeper must be started by the driver plugin, which locks its lane", d)
 	}
-	return f, d.take(f)
+	return f, d.tryLock(f)
 }
 
 // Prepare empties the directory of a locked lane, and writes the configuration into it.
@@ -239,14 +239,14 @@ func (d Dir) ProcessesByEnv() ([]int, error) {
 		done <- result{found, err}
 	}()
 	select {
-	case a := <-done:
+	case r := <-done:
 		var pids []int
-		for _, ref := range a.found {
+		for _, ref := range r.found {
 			if ref.Alive() { // excludes zombies
 				pids = append(pids, ref.PID)
 			}
 		}
-		return pids, a.err
+		return pids, r.err
 	case <-time.After(envSearchTimeout):
 		return nil, fmt.Errorf("list the processes of %s: timed out after %v", d, envSearchTimeout)
 	}

@@ -17,8 +17,8 @@ type BindOption struct {
 	// Engine is true for Docker and Podman, which may resolve the source as root.
 	Engine bool
 
-	at   int // the option's index in the command
-	name string
+	index int // the option's index in the command
+	name  string
 	// separate is true if the source and the target are two arguments.
 	separate bool
 }
@@ -36,14 +36,14 @@ func (c Config) LauncherBind() *BindOption {
 		case runtime == "":
 		case runtime == "bwrap":
 			if count := bwrapMounts[word]; count > 0 && i+count < len(words) {
-				option = &BindOption{at: i + count + 1, name: "--bind", separate: true}
+				option = &BindOption{index: i + count + 1, name: "--bind", separate: true}
 			}
 		case taskconfig.IsEngine(runtime):
 			if word == "run" {
-				return &BindOption{Engine: true, at: i + 1, name: "--volume"}
+				return &BindOption{Engine: true, index: i + 1, name: "--volume"}
 			}
 		case word == "exec" || word == "run":
-			return &BindOption{at: i + 1, name: "--bind"}
+			return &BindOption{index: i + 1, name: "--bind"}
 		}
 	}
 	return option
@@ -69,5 +69,5 @@ func (o *BindOption) Insert(argv []string, source, target string) []string {
 	if o.separate {
 		option = []string{o.name, source, target}
 	}
-	return slices.Concat(argv[:o.at], option, argv[o.at:])
+	return slices.Concat(argv[:o.index], option, argv[o.index:])
 }

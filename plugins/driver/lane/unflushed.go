@@ -9,8 +9,9 @@ import (
 	"github.com/gangd/gangd/internal/node/link"
 )
 
-// unflushedDir returns the directory with an empty file for each lane that may have left writes for a file server in
-// the page cache. Its name has the boot ID, because a reboot discards those writes, but not every state_dir.
+// unflushedDir returns the directory that has an empty file for each lane whose writes to a file server may still be
+// in the page cache. The path includes the boot ID, because a reboot discards those writes, whereas state_dir may
+// survive it.
 func unflushedDir(stateDir string) string { return filepath.Join(stateDir, "unflushed", link.BootID()) }
 
 // MarkUnflushed makes a lane count as live, even after its end, until ClearUnflushed.

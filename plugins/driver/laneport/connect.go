@@ -17,7 +17,7 @@ import (
 // connectTimeout applies to a listener whose backlog is full.
 const connectTimeout = 30 * time.Second
 
-// connect is net.Dial for a socket of another network namespace, and for this host's addresses only.
+// connect is like net.Dial, but creates the socket in another network namespace, and connects only to this host's addresses.
 func connect(ctx context.Context, socket SocketFunc, to netip.AddrPort) (net.Conn, error) {
 	fd, err := socket(socktable.Family(to.Addr()), unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	if err != nil {

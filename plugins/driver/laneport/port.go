@@ -41,8 +41,8 @@ type Port struct {
 	Processes func() []int
 
 	mu sync.Mutex
-	// own caches the lane's listeners, to avoid reading every descriptor of every process for each connection.
-	own map[socktable.Listener]bool
+	// laneListeners caches the lane's listeners, to avoid reading every descriptor of every process for each connection.
+	laneListeners map[socktable.Listener]bool
 }
 
 // route is an address, and the listeners that may accept a connection to it.
@@ -85,36 +85,36 @@ func (p *Port) Dial(ctx context.Context) (net.Conn, error) {
 	return conn, nil
 }
 
-// find returns a route whose listeners are all the lane's.
+// find returns a route whose listeners all belong to the lane.
 func (p *Port) find(table socktable.Table) (route, error) {
-	all, err := table.Listeners()
+	listeners, err := table.Listeners()
 	if err != nil {
 		return route{}, err
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if r, found := p.ownRoute(all); found {
+	if r, found := p.laneRoute(listeners); found {
 		return r, nil
 	}
-	p.own = heldBy(p.Processes(), all)
-	if r, found := p.ownRoute(all); found {
+	p.laneListeners = heldBy(p.Processes(), listeners)
+	if r, found := p.laneRoute(listeners); found {
 		return r, nil
 	}
 	reason := ErrNotListening
-	if slices.ContainsFunc(all, func(l socktable.Listener) bool { return l.Address.Port() == p.Number }) {
+	if slices.ContainsFunc(listeners, func(l socktable.Listener) bool { return l.Address.Port() == p.Number }) {
 		reason = ErrForeign
 	}
 	return route{}, fmt.Errorf("%w on port %d%s", reason, p.Number, p.otherPorts())
 }
 
-func (p *Port) ownRoute(all []socktable.Listener) (route, bool) {
-	foreign := func(l socktable.Listener) bool { return !p.own[l] }
-	for _, l := range all {
+func (p *Port) laneRoute(listeners []socktable.Listener) (route, bool) {
+	foreign := func(l socktable.Listener) bool { return !p.laneListeners[l] }
+	for _, l := range listeners {
 		if l.Address.Port() != p.Number || foreign(l) {
 			continue
 		}
 		address := l.LocalAddress()
-		accepting := p.accepting(all, address)
+		accepting := p.accepting(listeners, address)
 		if !slices.ContainsFunc(accepting, foreign) {
 			return route{address, accepting}, true
 		}
@@ -122,10 +122,10 @@ func (p *Port) ownRoute(all []socktable.Listener) (route, bool) {
 	return route{}, false
 }
 
-// accepting returns every listener that might get a connection to the address. There are several
-// with SO_REUSEPORT, which a neighbor of the same user can join.
-func (p *Port) accepting(all []socktable.Listener, address netip.Addr) []socktable.Listener {
-	return slices.DeleteFunc(slices.Clone(all), func(l socktable.Listener) bool {
+// accepting returns every listener that might get a connection to the address. There can be several with
+// SO_REUSEPORT, because another lane that runs as the same user can listen on the same port.
+func (p *Port) accepting(listeners []socktable.Listener, address netip.Addr) []socktable.Listener {
+	return slices.DeleteFunc(slices.Clone(listeners), func(l socktable.Listener) bool {
 		return l.Address.Port() != p.Number || !l.Accepts(address)
 	})
 }
@@ -134,7 +134,7 @@ func (p *Port) accepting(all []socktable.Listener, address netip.Addr) []socktab
 // theirs is in use, as TensorBoard and Jupyter do.
 func (p *Port) otherPorts() string {
 	others := make(map[uint16]bool)
-	for l := range p.own {
+	for l := range p.laneListeners {
 		others[l.Address.Port()] = true
 	}
 	delete(others, p.Number)
@@ -155,13 +155,13 @@ func (p *Port) otherPorts() string {
 // shows that they held the address in between. The connection's other end must also be at that address: NAT rules, as
 // for the ports of Nomad's bridge networks, take effect before any listener.
 func (p *Port) confirm(table socktable.Table, r route, conn net.Conn) error {
-	all, err := table.Listeners()
+	listeners, err := table.Listeners()
 	if err != nil {
 		return err
 	}
-	now := p.accepting(all, r.address)
+	current := p.accepting(listeners, r.address)
 	isNew := func(l socktable.Listener) bool { return !slices.Contains(r.listeners, l) }
-	if len(now) == 0 || slices.ContainsFunc(now, isNew) {
+	if len(current) == 0 || slices.ContainsFunc(current, isNew) {
 		return fmt.Errorf("%w: the listener on port %d has just changed", ErrDiverted, p.Number)
 	}
 	client := conn.LocalAddr().(*net.TCPAddr).AddrPort()
@@ -177,12 +177,12 @@ func (p *Port) confirm(table socktable.Table, r route, conn net.Conn) error {
 
 // heldBy returns the listeners that the processes have open. It omits the listeners of this process, which a child
 // also has open between fork and exec.
-func heldBy(pids []int, all []socktable.Listener) map[socktable.Listener]bool {
-	theirs := socketInodes(pids)
-	ours := socketInodes([]int{os.Getpid()})
+func heldBy(pids []int, listeners []socktable.Listener) map[socktable.Listener]bool {
+	laneSockets := socketInodes(pids)
+	keeperSockets := socketInodes([]int{os.Getpid()})
 	held := make(map[socktable.Listener]bool)
-	for _, l := range all {
-		if theirs[l.Inode] && !ours[l.Inode] {
+	for _, l := range listeners {
+		if laneSockets[l.Inode] && !keeperSockets[l.Inode] {
 			held[l] = true
 		}
 	}

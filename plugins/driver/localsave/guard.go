@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// maxGuarded is how many files of a set, counted from the first, may share their content with a program's files
-	// before their upload.
-	maxGuarded = 4096
+	// maxGuardedFiles limits the leases of a set. Only its first maxGuardedFiles files may share their content with a
+	// program's files before their upload. The others are copied.
+	maxGuardedFiles = 4096
 	// copyBytes is how much is copied between two checks for cancellation.
 	copyBytes = 16 << 20
 )
@@ -61,8 +61,8 @@ func newGuard() *Guard {
 	return g
 }
 
-// GuardSave protects the new files of the local save in dir from the program that resumes from it, as far as they can
-// be leased. The directory may be renamed meanwhile.
+// GuardSave protects the new files of the local save in dir from the program that resumes from that save. It skips
+// files that cannot be leased. The directory may be renamed meanwhile.
 func GuardSave(dir string) *Guard {
 	g := newGuard()
 	var err error
@@ -74,9 +74,9 @@ func GuardSave(dir string) *Guard {
 	if err != nil {
 		return g // the save's upload reports the error
 	}
-	for i, f := range set.Files[:min(len(set.Files), maxGuarded)] {
-		if f.isNew() {
-			g.add(set.linked(i))
+	for i, f := range set.Files[:min(len(set.Files), maxGuardedFiles)] {
+		if f.needsUpload() {
+			g.add(set.linkedFileAt(i))
 		}
 	}
 	return g

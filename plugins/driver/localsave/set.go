@@ -85,7 +85,7 @@ func (s *Set) Discard() error { return os.Remove(filepath.Join(s.Dir, indexName)
 // truncated the files, and a restore would not notice, because it does not read them.
 func (s *Set) IsFromCurrentBoot() bool { return s.BootID == link.BootID() }
 
-func (s *Set) linked(i int) linkedFile {
+func (s *Set) linkedFileAt(i int) linkedFile {
 	return linkedFile{s.Files[i], filepath.Join(s.Dir, strconv.Itoa(i))}
 }
 
@@ -113,8 +113,10 @@ func (f linkedFile) isIntact() bool {
 	return err == nil && f.matches(info)
 }
 
-// isNew reports whether the file has yet to be uploaded.
-func (f File) isNew() bool { return len(f.IDs) == 1 && strings.HasPrefix(f.IDs[0], placeholderPrefix) }
+// needsUpload reports whether the file has yet to be uploaded.
+func (f File) needsUpload() bool {
+	return len(f.IDs) == 1 && strings.HasPrefix(f.IDs[0], placeholderPrefix)
+}
 
 func placeholder(p checkpoint.Point, f checkpoint.File) string {
 	return fmt.Sprintf("%s%d-%d/%d/%s", placeholderPrefix, p.Attempt, p.Step, f.Rank, f.Path)

@@ -21,9 +21,9 @@ type Sources struct {
 	dir   string
 	saves []*Save
 	byID  map[string]*source
-	// linked holds the inodes that the restore has used. A program may overwrite any file, so no two restored files
+	// usedInodes holds the inodes that the restore has used. A program may overwrite any file, so no two restored files
 	// may share an inode.
-	linked map[uint64]bool
+	usedInodes map[uint64]bool
 }
 
 type source struct {
@@ -34,14 +34,14 @@ type source struct {
 
 // Gather links the sets in dirs into an allocation. It omits sets that it cannot read, or that predate a reboot.
 func Gather(alloc allocdir.Dir, dirs []string) *Sources {
-	s := &Sources{dir: alloc.Restoring(), byID: make(map[string]*source), linked: make(map[uint64]bool)}
+	s := &Sources{dir: alloc.Restoring(), byID: make(map[string]*source), usedInodes: make(map[uint64]bool)}
 	s.Close() // a killed keeper may have left links behind
 	for n, dir := range dirs {
-		own := filepath.Join(s.dir, strconv.Itoa(n))
-		if alloc.LinkIn(dir, own) != nil {
+		linkDir := filepath.Join(s.dir, strconv.Itoa(n))
+		if alloc.LinkIn(dir, linkDir) != nil {
 			continue
 		}
-		set, err := Open(own)
+		set, err := Open(linkDir)
 		if err != nil || !set.IsFromCurrentBoot() {
 			continue
 		}
@@ -55,7 +55,7 @@ func (s *Sources) add(set *Set) {
 		s.saves = append(s.saves, set.Save)
 	}
 	for i, f := range set.Files {
-		file := &source{linkedFile: set.linked(i), unguarded: f.isNew() && i >= maxGuarded}
+		file := &source{linkedFile: set.linkedFileAt(i), unguarded: f.needsUpload() && i >= maxGuardedFiles}
 		if !file.isIntact() {
 			continue
 		}
@@ -93,7 +93,7 @@ func (s *Sources) link(file *source, into *os.Root, name string, owner int) bool
 		return false
 	}
 	inode := info.Sys().(*syscall.Stat_t).Ino
-	if s.linked[inode] || into.MkdirAll(path.Dir(name), 0o755) != nil {
+	if s.usedInodes[inode] || into.MkdirAll(path.Dir(name), 0o755) != nil {
 		return false
 	}
 	parent, err := into.Open(path.Dir(name))
@@ -101,8 +101,8 @@ func (s *Sources) link(file *source, into *os.Root, name string, owner int) bool
 		return false
 	}
 	defer parent.Close()
-	s.linked[inode] = unix.Linkat(unix.AT_FDCWD, file.path, int(parent.Fd()), path.Base(name), 0) == nil
-	return s.linked[inode]
+	s.usedInodes[inode] = unix.Linkat(unix.AT_FDCWD, file.path, int(parent.Fd()), path.Base(name), 0) == nil
+	return s.usedInodes[inode]
 }
 
 // Copy copies the files that the node has to their paths in the directory into, and returns the files that the node lacks.

@@ -22,7 +22,9 @@ func (s *Set) Upload(ctx context.Context, to *blob.Store, member int) error {
 	for i, f := range s.Files {
 		positions[place{f.Rank, f.Path}] = i
 	}
-	open := func(rank int, path string) (*os.File, error) { return s.linked(positions[place{rank, path}]).open() }
+	open := func(rank int, path string) (*os.File, error) {
+		return s.linkedFileAt(positions[place{rank, path}]).open()
+	}
 	trees, err := s.Save.Plan.PutLocal(ctx, to, s.Save.Point, open)
 	if err != nil {
 		return err

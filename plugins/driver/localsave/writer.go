@@ -25,8 +25,8 @@ func Create(dir string) (*Writer, error) {
 	return &Writer{set: Set{Dir: dir, BootID: link.BootID()}, guard: newGuard()}, nil
 }
 
-// Link adds a file whose content the blob store has, without protecting it.
-func (w *Writer) Link(f checkpoint.File, open *os.File) error { return w.list(f).link(open) }
+// Link adds a file whose content is already in the blob store. It does not protect the file.
+func (w *Writer) Link(f checkpoint.File, open *os.File) error { return w.addToIndex(f).link(open) }
 
 // Protect adds a file of the local save at p, and returns the content to list for it in the save's plan. The caller
 // must check afterwards that the file has not changed meanwhile. A log may have grown.
@@ -34,18 +34,18 @@ func (w *Writer) Protect(ctx context.Context, p checkpoint.Point, f checkpoint.F
 	if f.SHA256 == "" {
 		f.SHA256 = placeholder(p, f)
 	}
-	file := w.list(f)
+	file := w.addToIndex(f)
 	linked := file.link(open) == nil // fails if the program has deleted the file
-	if linked && (!file.isNew() || len(w.set.Files) <= maxGuarded && w.guard.add(file)) {
+	if linked && (!file.needsUpload() || len(w.set.Files) <= maxGuardedFiles && w.guard.add(file)) {
 		return f.Content, nil
 	}
 	return f.Content, file.replaceWithCopy(ctx, open, func() bool { return true })
 }
 
-// list adds a file to the index.
-func (w *Writer) list(f checkpoint.File) linkedFile {
+// addToIndex adds a file to the index.
+func (w *Writer) addToIndex(f checkpoint.File) linkedFile {
 	w.set.Files = append(w.set.Files, File{Rank: f.Rank, Path: f.Path, Bytes: f.Bytes, Modified: f.Modified, IDs: []string{f.SHA256}})
-	return w.set.linked(len(w.set.Files) - 1)
+	return w.set.linkedFileAt(len(w.set.Files) - 1)
 }
 
 func (f linkedFile) link(open *os.File) error {

@@ -36,9 +36,9 @@ var (
 	memoryReaders = make(chan struct{}, 4)
 )
 
-// bashTraps reports whether a bash process currently has a trap for a signal, which cannot be determined from the
+// hasBashTrap reports whether a bash process currently has a trap for a signal, which cannot be determined from the
 // text of its script. It reads the process's memory without stopping it, and opens none of its files.
-func bashTraps(pid int, signal syscall.Signal) (bool, error) {
+func hasBashTrap(pid int, signal syscall.Signal) (bool, error) {
 	return withinTimeout(memoryReaders, func() (bool, error) {
 		f, err := os.Open(fmt.Sprintf("/proc/%d/mem", pid))
 		if err != nil {

@@ -35,9 +35,9 @@ func cpusOf(pid int) cpuset.CPUSet {
 	return cpuset.New(cpus...)
 }
 
-// apply binds the calling thread, which must be locked, until restore is called. A child inherits
-// the binding at the fork, so it covers the first allocation, and survives a change of user and
-// of namespaces. restore is valid after an error too.
+// apply binds the calling thread until restore is called. The thread must be locked to its goroutine. A child
+// inherits the binding at the fork, so the binding covers its first memory allocation, and survives a change of user
+// and of namespaces. restore may be called after an error too.
 func (b Binding) apply() (restore func(), err error) {
 	if b.CPUs.IsEmpty() {
 		return func() {}, nil

@@ -37,8 +37,8 @@ type Command struct {
 	// firstLine is the first line of the program, if probe found the program and Dir. Errors must not quote it,
 	// because the user may have no right to read it.
 	firstLine string
-	// closedDir is the first directory on the path to Dir that the user may not enter, if probe found one.
-	closedDir string
+	// inaccessibleDir is the first directory on the path to Dir that the user may not enter, if probe found one.
+	inaccessibleDir string
 }
 
 // Stdio holds the standard files of a process. A nil file means /dev/null.
@@ -70,17 +70,17 @@ type Credential struct {
 	Groups []int
 }
 
-// firstClosed returns the topmost directory of a path whose mode keeps the user out, or "". It ignores ACLs.
-func (u *Credential) firstClosed(dir string) (closed string) {
-	for ; u != nil && u.UID != 0 && dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+// firstInaccessibleDir returns the topmost directory of a path whose mode keeps the user out, or "". It ignores ACLs.
+func (c *Credential) firstInaccessibleDir(dir string) (closed string) {
+	for ; c != nil && c.UID != 0 && dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		var stat unix.Stat_t
 		search := uint32(unix.S_IXOTH)
 		switch {
 		case unix.Stat(dir, &stat) != nil:
 			continue
-		case int(stat.Uid) == u.UID:
+		case int(stat.Uid) == c.UID:
 			search = unix.S_IXUSR
-		case int(stat.Gid) == u.GID || slices.Contains(u.Groups, int(stat.Gid)):
+		case int(stat.Gid) == c.GID || slices.Contains(c.Groups, int(stat.Gid)):
 			search = unix.S_IXGRP
 		}
 		if stat.Mode&search == 0 {
@@ -102,7 +102,7 @@ func (c Command) String() string {
 // probe accesses the command's directory and program. It returns once their file systems have responded, even with an error.
 func (c *Command) probe() {
 	_, dirErr := os.Stat(c.Dir)
-	c.closedDir = c.Credential.firstClosed(c.Dir)
+	c.inaccessibleDir = c.Credential.firstInaccessibleDir(c.Dir)
 	if f, err := os.Open(c.Path); err == nil {
 		head := make([]byte, 256) // what the kernel reads of a #! line
 		if n, _ := f.Read(head); dirErr == nil {
@@ -119,8 +119,8 @@ func (c Command) hint(err error) string {
 		return ": the lane may be at its process limit (max_processes_per_gpu)"
 	case errors.Is(err, syscall.ENOEXEC):
 		return ": a script needs a #! line"
-	case errors.Is(err, syscall.EACCES) && c.closedDir != "":
-		return fmt.Sprintf(": the user may not enter %s; if that is Nomad's data_dir or a directory above it, run chmod 711 on it", c.closedDir)
+	case errors.Is(err, syscall.EACCES) && c.inaccessibleDir != "":
+		return fmt.Sprintf(": the user may not enter %s; if that is Nomad's data_dir or a directory above it, run chmod 711 on it", c.inaccessibleDir)
 	case !errors.Is(err, syscall.ENOENT) || !strings.HasPrefix(c.firstLine, "#!"):
 		return ""
 	case strings.HasSuffix(c.firstLine, "\r"):

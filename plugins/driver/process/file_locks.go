@@ -21,7 +21,8 @@ type FileLock struct {
 var (
 	mountLine = regexp.MustCompile(`(?m)^mnt_id:\s+(\d+)`)
 	lockLine  = regexp.MustCompile(`(?m)^lock:.* ADVISORY +(READ|WRITE) `)
-	// descriptionLock matches the locks that a mapping keeps after their descriptor is closed. OFD locks have no PID.
+	// descriptionLock matches the locks that belong to an open file description, which a memory mapping keeps after
+	// the descriptor is closed. OFD locks have no PID.
 	descriptionLock = regexp.MustCompile(`(?m)^\d+: (?:FLOCK|OFDLCK) +ADVISORY +(READ|WRITE) (-?\d+) (\w+:\w+):(\d+) `)
 	// deletedFile also matches the name under which an NFS client keeps an open file.
 	deletedFile = regexp.MustCompile(` \(deleted\)$|/\.nfs[0-9a-f]+$`)

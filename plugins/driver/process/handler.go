@@ -20,9 +20,10 @@ const (
 	deliberate
 )
 
+// handler describes how a process handles a signal. The zero value means that it does not.
 type handler struct {
 	confidence confidence
-	doubt      string // the reason, if doubtful
+	doubt      string // why the confidence is only doubtful, if it is
 }
 
 // utilities catch signals to forward them, to exit or to print statistics, but never to save.
@@ -39,12 +40,12 @@ func handlerOf(pid int, signal syscall.Signal) handler {
 	case name == "node": // by default SIGUSR1 opens its debugger port, and SIGTERM ends it
 		return handler{doubtful, "Node.js catches it even if the program has no handler"}
 	}
-	switch trapped, err := bashTraps(pid, signal); {
+	switch trapped, err := hasBashTrap(pid, signal); {
 	case err == nil && !trapped:
 		return handler{}
 	case !caughtSignals(pid).has(signal): // a shell's new child has dropped its inherited handlers meanwhile
 		return handler{}
-	case err != nil && caught.indiscriminate():
+	case err != nil && caught.isIndiscriminate():
 		return handler{doubtful, fmt.Sprintf("%q catches signals indiscriminately (%v)", name, err)}
 	}
 	return handler{confidence: deliberate}
@@ -53,10 +54,10 @@ func handlerOf(pid int, signal syscall.Signal) handler {
 // shellNames are the shells that may run between a rank and its program.
 var shellNames = []string{"bash", "dash", "sh", "zsh", "busybox"}
 
-// isRuntimeProgram reports whether p is the rank's own program and is written in Go or JavaScript, as opposed to a
-// wrapper or a helper such as wandb's. The handlers of such a program cannot be detected, but SIGUSR1 does not kill
-// it, and SIGTERM is sent only at a stop.
-func isRuntimeProgram(p Stat, tree []Stat) bool {
+// isGoOrNodeProgram reports whether p is written in Go or JavaScript and is the rank's own program, as opposed to a
+// wrapper or a helper such as wandb's. The handlers of such a program cannot be detected. Signalling it is safe
+// anyway: SIGUSR1 does not kill it, and SIGTERM is sent only at a stop.
+func isGoOrNodeProgram(p Stat, tree []Stat) bool {
 	caught := caughtSignals(p.PID)
 	return (executableName(p.PID) == "node" || caught.has(syscall.SIGURG) && caught.has(syscall.SIGPROF)) &&
 		!slices.ContainsFunc(tree, func(other Stat) bool {
@@ -100,10 +101,10 @@ type signalSet uint64
 
 func (s signalSet) has(signal syscall.Signal) bool { return s&(1<<(signal-1)) != 0 }
 
-// indiscriminate reports whether the set has signals that a training program has no use for. A process that catches
-// every fatal signal catches SIGVTALRM, as Go's runtime does, and bash or ksh with an EXIT trap. Wrappers that
-// forward signals catch both SIGQUIT and SIGALRM.
-func (s signalSet) indiscriminate() bool {
+// isIndiscriminate reports whether the set has signals that a training program has no use for. SIGVTALRM shows that a
+// process catches every fatal signal, as Go's runtime does, and as bash or ksh do with an EXIT trap. SIGQUIT together
+// with SIGALRM shows a wrapper that forwards signals.
+func (s signalSet) isIndiscriminate() bool {
 	return s.has(syscall.SIGVTALRM) || s.has(syscall.SIGQUIT) && s.has(syscall.SIGALRM)
 }
 

@@ -41,8 +41,8 @@ func mountOwnProc() error {
 	if err != nil {
 		return fmt.Errorf("mount /proc with hidepid=invisible: %w", err)
 	}
-	own, err := os.Stat(procDir)
-	if err == nil && os.SameFile(shared, own) {
+	mounted, err := os.Stat(procDir)
+	if err == nil && os.SameFile(shared, mounted) {
 		return errSharedProc
 	}
 	return err

@@ -15,10 +15,10 @@ import (
 // mount point, it covers the directory with a tmpfs that has the same entries. Overlayfs would not show the mounts
 // below the directory.
 type mountPoints struct {
-	namespace *os.File
-	own       regions // Tree.Own and each tmpfs
-	binds     regions
-	covers    []int // the descriptor of each tmpfs
+	namespace  *os.File
+	modifiable regions // where mount points may be created: Tree.Own and each tmpfs
+	binds      regions
+	covers     []int // the descriptor of each tmpfs
 }
 
 // regions is a set of directory trees, each without the mounts below it.
@@ -33,8 +33,8 @@ func (r regions) add(path string) {
 func (r regions) contain(dir string) bool {
 	for top, added := range r {
 		if (top == "/" || strings.HasPrefix(dir+"/", top+"/")) && sameMount(top, dir) {
-			now, _ := os.Stat(top)
-			if os.SameFile(added, now) {
+			current, _ := os.Stat(top)
+			if os.SameFile(added, current) {
 				return true
 			}
 		}
@@ -42,15 +42,16 @@ func (r regions) contain(dir string) bool {
 	return false
 }
 
-// sameMount reports whether two directories can be entered, and are on one mount. statx has mount IDs only since
-// Linux 5.8. rename(2) refuses "." with EBUSY, but first refuses different mounts with EXDEV.
+// sameMount reports whether two directories can be entered, and are on one mount. It probes with rename(2), because
+// statx has mount IDs only since Linux 5.8. Renaming "." always fails: with EXDEV across mounts, and otherwise with
+// EBUSY.
 func sameMount(a, b string) bool {
 	return errors.Is(unix.Rename(a+"/.", b+"/."), unix.EBUSY)
 }
 
-// writable reports whether this thread may create entries in a directory. Before Linux 5.8, no call checks
-// access for the file system user, so all directories of a writable mount count.
-func writable(dir string) bool {
+// isWritable reports whether this thread may create entries in a directory. Before Linux 5.8, no system call checks
+// access for the file system user, so all directories of a writable mount count as writable.
+func isWritable(dir string) bool {
 	err := unix.Faccessat2(unix.AT_FDCWD, dir, unix.W_OK, unix.AT_EACCESS)
 	if !errors.Is(err, unix.ENOSYS) {
 		return err == nil
@@ -97,7 +98,7 @@ func (m *mountPoints) ensure(path string, isDir bool) (string, error) {
 		return resolved, err
 	}
 	parent, err := m.ensure(filepath.Dir(path), true)
-	if err == nil && !m.own.contain(parent) {
+	if err == nil && !m.modifiable.contain(parent) {
 		err = m.cover(parent)
 	}
 	if err != nil {
@@ -122,7 +123,7 @@ func (m *mountPoints) cover(path string) error {
 		return m.mountTmpfs(path)
 	case err != nil:
 		return err
-	case m.binds.contain(path) && writable(path):
+	case m.binds.contain(path) && isWritable(path):
 		return errors.New("it is inside a writable volume that lacks the mount point; create that first")
 	case unix.Statfs(path, &stat) == nil && stat.Type == unix.AUTOFS_SUPER_MAGIC:
 		return fmt.Errorf("autofs manages the entries of %s; choose another", path)
@@ -183,7 +184,7 @@ func (m *mountPoints) mountTmpfs(path string) error {
 	// Entering the namespace again makes a mount on / the new root. After a chroot, the command could not create user
 	// namespaces.
 	err = errors.Join(unix.MoveMount(mount, "", unix.AT_FDCWD, path, unix.MOVE_MOUNT_F_EMPTY_PATH), enter(m.namespace))
-	m.own.add(path)
+	m.modifiable.add(path)
 	return err
 }
 

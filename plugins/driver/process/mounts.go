@@ -112,7 +112,8 @@ func InMountNamespace(namespace *os.File, f func() error) error {
 	})
 }
 
-// UnshareMounts gives this thread a copy of its mount namespace, which receives mounts and sends none.
+// UnshareMounts gives this thread a copy of its mount namespace. New mounts propagate from the original namespace to
+// the copy, but not back.
 func UnshareMounts() error {
 	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
 		return err

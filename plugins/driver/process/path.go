@@ -22,25 +22,25 @@ func LookPath(command, searchPath, dir string) (path string, err error) {
 		}
 	}()
 	if filepath.IsAbs(command) {
-		return command, executable(command)
+		return command, checkExecutable(command)
 	}
 	if !strings.ContainsRune(command, '/') {
 		searchPath = cmp.Or(searchPath, DefaultPath)
-		for _, in := range filepath.SplitList(searchPath) {
-			if path := filepath.Join(in, command); filepath.IsAbs(in) && executable(path) == nil {
+		for _, searchDir := range filepath.SplitList(searchPath) {
+			if path := filepath.Join(searchDir, command); filepath.IsAbs(searchDir) && checkExecutable(path) == nil {
 				return path, nil
 			}
 		}
 	}
 	path = filepath.Join(dir, command)
-	err = executable(path)
+	err = checkExecutable(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", fmt.Errorf("%q not found in PATH (%s) or under %s: %w", command, searchPath, dir, fs.ErrNotExist)
 	}
 	return path, err
 }
 
-func executable(path string) error {
+func checkExecutable(path string) error {
 	info, err := os.Stat(path)
 	if err != nil {
 		return err

@@ -34,11 +34,11 @@ func mountWithoutServer(t *testing.T) string {
 }
 
 func TestFailures_ProbePathsTimesOutOnAHungMount(t *testing.T) {
-	patient := &Spawner{limit: time.Minute}
+	patient := &Spawner{timeout: time.Minute}
 	if err := patient.ProbePaths([]string{"/", "/no/such/path"}); err != nil {
 		t.Errorf("paths that answer: %v", err)
 	}
-	impatient := &Spawner{limit: 20 * time.Millisecond}
+	impatient := &Spawner{timeout: 20 * time.Millisecond}
 	if err := impatient.ProbePaths([]string{mountWithoutServer(t)}); !errors.Is(err, ErrFileSystemHung) {
 		t.Errorf("a hung mount: got %v, want ErrFileSystemHung", err)
 	}

@@ -36,7 +36,7 @@ func Find(pid int) (Ref, error) {
 // Alive reports whether any thread of the process is still running. A zombie is not alive.
 func (r Ref) Alive() bool {
 	s, err := Read(r.PID)
-	return err == nil && s.Started == r.Started && !s.ended()
+	return err == nil && s.Started == r.Started && !s.hasEnded()
 }
 
 // Signal sends a signal to the process, and never to another process that has reused its PID.
@@ -69,9 +69,9 @@ type Stat struct {
 // kernelFlag is PF_KTHREAD, in field 9 of /proc/PID/stat.
 const kernelFlag = 0x00200000
 
-// ended reports whether no thread is left. After a process is killed, its main thread may be a zombie while other
+// hasEnded reports whether no thread is left. After a process is killed, its main thread may be a zombie while other
 // threads still hold its files, ports and GPUs.
-func (s Stat) ended() bool { return (s.State == 'Z' || s.State == 'X') && s.Threads <= 1 }
+func (s Stat) hasEnded() bool { return (s.State == 'Z' || s.State == 'X') && s.Threads <= 1 }
 
 // Read reads a process's state.
 func Read(pid int) (Stat, error) {
@@ -121,7 +121,7 @@ func HasChildren() bool {
 
 // Descendants returns the descendants of a process, excluding zombies.
 func Descendants(root int) ([]Stat, error) {
-	pids, err := list()
+	pids, err := listPIDs()
 	if err != nil {
 		return nil, fmt.Errorf("list the descendants of process %d: %w", root, err)
 	}
@@ -136,7 +136,7 @@ func Descendants(root int) ([]Stat, error) {
 	for len(next) > 0 {
 		s := next[0]
 		next = append(next[1:], children[s.PID]...)
-		if !s.ended() {
+		if !s.hasEnded() {
 			found = append(found, s)
 		}
 	}
@@ -146,7 +146,7 @@ func Descendants(root int) ([]Stat, error) {
 // WithEnv returns the processes that were started with a variable, given as "NAME=value", in their environment. It
 // omits processes whose environment cannot be read.
 func WithEnv(variable string) ([]Ref, error) {
-	pids, err := list()
+	pids, err := listPIDs()
 	if err != nil {
 		return nil, fmt.Errorf("find processes with %s: %w", variable, err)
 	}
@@ -180,8 +180,8 @@ func readEnviron(pid int, to *bytes.Buffer) error {
 	return err
 }
 
-// list returns the host's processes. It omits kernel threads, of which a GPU server has thousands.
-func list() ([]int, error) {
+// listPIDs returns the host's processes. It omits kernel threads, of which a GPU server has thousands.
+func listPIDs() ([]int, error) {
 	dir, err := os.Open("/proc")
 	if err != nil {
 		return nil, err

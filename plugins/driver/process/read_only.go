@@ -24,11 +24,11 @@ func MakeReadOnly(target string) error {
 	if err := remountReadOnly(target); err != nil {
 		return err
 	}
-	below, err := mountsBelow(target)
+	submounts, err := mountsBelow(target)
 	if err != nil {
 		return fmt.Errorf("list the mounts below %s: %w", target, err)
 	}
-	for _, m := range below {
+	for _, m := range submounts {
 		// The flags come from the table, because statfs would wait for a hung file server.
 		flags := uintptr(unix.MS_REMOUNT | unix.MS_BIND | unix.MS_RDONLY)
 		for option := range strings.SplitSeq(m.Options, ",") {

@@ -27,7 +27,7 @@ func OnLocalDisks(paths ...string) bool {
 	select {
 	case result := <-local:
 		return result
-	case <-time.After(time.Second): // a link leads to an unreachable file server
+	case <-time.After(time.Second): // a symbolic link leads to an unreachable file server
 		return false
 	}
 }

@@ -10,7 +10,7 @@ import (
 )
 
 func TestList_OmitsKernelThreads(t *testing.T) {
-	pids, err := list()
+	pids, err := listPIDs()
 	if err != nil || !slices.Contains(pids, os.Getpid()) {
 		t.Fatalf("this process is not in %v: %v", pids, err)
 	}

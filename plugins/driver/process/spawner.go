@@ -72,16 +72,16 @@ func (c *Child) Signal(s syscall.Signal) error {
 // Spawner starts and reaps all children of this process, and reaps their orphans. A process must have at most one
 // Spawner, and must not start children by other means.
 type Spawner struct {
-	cgroup cgroup.Group
-	group  *os.File // the open v2 cgroup, or nil
-	forks  chan func()
-	limit  time.Duration // probeTimeout, except in tests
+	cgroup    cgroup.Group
+	cgroupDir *os.File // the open v2 cgroup, or nil
+	forks     chan func()
+	timeout   time.Duration // equals probeTimeout, except in tests
 	// privateNetwork is true after IsolateNetwork.
 	privateNetwork bool
 	// ownsNamespace is true while nothing else is in the forking thread's mount namespace. Only that thread uses it.
 	ownsNamespace bool
 
-	mu       sync.Mutex // held from the fork until the child is in children
+	mu       sync.Mutex // held from the fork until the child has been added to the map below
 	children map[int]*Child
 }
 
@@ -93,9 +93,9 @@ func NewSpawner(group cgroup.Group) (*Spawner, error) {
 	}
 	raiseLimits()
 	hideDescriptors()
-	s := &Spawner{cgroup: group, forks: make(chan func()), limit: probeTimeout, children: make(map[int]*Child)}
+	s := &Spawner{cgroup: group, forks: make(chan func()), timeout: probeTimeout, children: make(map[int]*Child)}
 	var err error
-	s.group, err = group.Open()
+	s.cgroupDir, err = group.Open()
 	if err != nil {
 		return nil, err
 	}
@@ -123,8 +123,8 @@ func (s *Spawner) Reset() error {
 	return s.IsolateNetwork()
 }
 
-// forkAll performs all forks on one thread, for two reasons. A process starts in the v1 cgroups of the thread that
-// forks it, and the parent-death signal is sent when that thread exits. The thread lives until Reset.
+// forkAll performs all forks on one thread, for two reasons. First, a process starts in the v1 cgroups of the thread
+// that forks it. Second, the parent-death signal is sent when that thread exits. The thread lives until Reset.
 func (s *Spawner) forkAll(group cgroup.Group, joined chan<- error) {
 	runtime.LockOSThread()
 	if unix.Gettid() == os.Getpid() {
@@ -172,7 +172,7 @@ func (s *Spawner) reap() bool {
 	}
 	child := s.children[pid]
 	if child == nil {
-		return true // an orphan
+		return true // the process was an orphan, for which nothing waits
 	}
 	delete(s.children, pid)
 	child.namespace.Close()
@@ -202,14 +202,14 @@ type Prepared struct {
 // Go's runtime is blocked from a child's fork until its exec, so a child that hung on a network file system would
 // hang this process too. For the same reason, Prepare also waits for as long as the group is frozen.
 func (s *Spawner) Prepare(c Command) (Prepared, error) {
-	r := Prepared{spawner: s, command: c}
+	p := Prepared{spawner: s, command: c}
 	done := make(chan error, 1)
 	go func() {
 		var err error
 		if c.Tree == nil {
-			r.command.probe()
+			p.command.probe()
 		} else {
-			r.tree, err = s.buildTree(&r.command)
+			p.tree, err = s.buildTree(&p.command)
 		}
 		done <- err
 	}()
@@ -218,9 +218,9 @@ func (s *Spawner) Prepare(c Command) (Prepared, error) {
 		for err == nil && s.cgroup.Frozen() {
 			time.Sleep(thawPoll)
 		}
-		return r, err
-	case <-time.After(s.limit):
-		return Prepared{}, fmt.Errorf("start %v: %w within %v", c, ErrFileSystemHung, s.limit)
+		return p, err
+	case <-time.After(s.timeout):
+		return Prepared{}, fmt.Errorf("start %v: %w within %v", c, ErrFileSystemHung, s.timeout)
 	}
 }
 
@@ -236,22 +236,22 @@ func (s *Spawner) ProbePaths(paths []string) error {
 	select {
 	case <-done:
 		return nil
-	case <-time.After(s.limit):
-		return fmt.Errorf("%w within %v", ErrFileSystemHung, s.limit)
+	case <-time.After(s.timeout):
+		return fmt.Errorf("%w within %v", ErrFileSystemHung, s.timeout)
 	}
 }
 
 // Start starts the command with the given standard output and error, and no other open files. It returns once the
 // command is running, or with the reason why it could not start.
-func (r Prepared) Start(stdout, stderr *os.File) (*Child, error) {
-	return r.StartWith(Stdio{Out: stdout, Err: stderr})
+func (p Prepared) Start(stdout, stderr *os.File) (*Child, error) {
+	return p.StartWith(Stdio{Out: stdout, Err: stderr})
 }
 
 // StartWith is like Start, but can also set the standard input.
-func (r Prepared) StartWith(stdio Stdio) (*Child, error) {
-	s := r.spawner
-	c := r.command
-	defer r.tree.Close()
+func (p Prepared) StartWith(stdio Stdio) (*Child, error) {
+	s := p.spawner
+	c := p.command
+	defer p.tree.Close()
 	if err := stdio.chown(c.Credential, c.ChangesUser); err != nil {
 		return nil, fmt.Errorf("start %v: %w", c, err)
 	}
@@ -264,16 +264,16 @@ func (r Prepared) StartWith(stdio Stdio) (*Child, error) {
 	stdio.Out = cmp.Or(stdio.Out, null)
 	stdio.Err = cmp.Or(stdio.Err, null)
 	attr := c.attr(stdio)
-	if s.group != nil {
+	if s.cgroupDir != nil {
 		attr.Sys.UseCgroupFD = true
-		attr.Sys.CgroupFD = int(s.group.Fd())
+		attr.Sys.CgroupFD = int(s.cgroupDir.Fd())
 	}
 	var child *Child
 	forked := make(chan struct{})
 	s.forks <- func() {
 		defer close(forked)
 		err = s.cgroup.Fork(func() (err error) {
-			child, err = s.fork(c, attr, r.tree)
+			child, err = s.fork(c, attr, p.tree)
 			return err
 		})
 	}

@@ -348,7 +348,7 @@ func TestPrepare_TimesOutOnAHungFileSystem(t *testing.T) {
 	if err := unix.Mkfifo(path, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	s := &Spawner{limit: 20 * time.Millisecond}
+	s := &Spawner{timeout: 20 * time.Millisecond}
 	_, err := s.Prepare(Command{Path: path, Dir: "/"})
 	if err == nil || !strings.Contains(err.Error(), "within 20ms") {
 		t.Errorf("got %v", err)

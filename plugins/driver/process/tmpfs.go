@@ -36,7 +36,7 @@ func (s *Spawner) MountTmpfs(target string, sizeBytes int64) (*Tmpfs, error) {
 		if err != nil {
 			return err
 		}
-		return UnshareMounts() // the children get a copy, which receives mounts and sends none
+		return UnshareMounts() // the children get a copy, into which later mounts propagate
 	})
 	if err != nil {
 		t.root.Close()

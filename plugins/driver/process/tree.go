@@ -123,9 +123,9 @@ func enterTree(namespace *os.File) (leave func(), err error) {
 }
 
 func (t *Tree) mount(namespace *os.File) error {
-	kept := make([]os.FileInfo, len(t.Keep))
+	keepInfos := make([]os.FileInfo, len(t.Keep))
 	for i, path := range t.Keep {
-		kept[i], _ = os.Stat(path) // a path that the user cannot reach needs no protection
+		keepInfos[i], _ = os.Stat(path) // a path that the user cannot reach needs no protection
 	}
 	sources := make([]*os.File, len(t.Binds)) // opened first, because one bind may hide the source of another
 	for i, b := range t.Binds {
@@ -136,23 +136,23 @@ func (t *Tree) mount(namespace *os.File) error {
 		defer source.Close()
 		sources[i] = source
 	}
-	points := &mountPoints{namespace: namespace, own: regions{}, binds: regions{}}
+	points := &mountPoints{namespace: namespace, modifiable: regions{}, binds: regions{}}
 	defer points.close()
 	for _, dir := range t.Own {
-		points.own.add(dir)
+		points.modifiable.add(dir)
 	}
 	for i, b := range t.Binds {
 		err := points.bind(sources[i], b)
 		switch errno, _ := errors.AsType[unix.Errno](err); {
 		case err == nil || b.Optional:
-		case slices.Contains([]unix.Errno{unix.EIO, unix.ESTALE, unix.ENOSYS, unix.ENOMEM}, errno): // the node's fault
+		case slices.Contains([]unix.Errno{unix.EIO, unix.ESTALE, unix.ENOSYS, unix.ENOMEM}, errno): // the node is at fault, not the request
 			return fmt.Errorf("mount %s: %w", b.Target, err)
 		default:
 			return fmt.Errorf("%w %s: %w", ErrTree, b.Target, err)
 		}
 	}
 	for i, path := range t.Keep {
-		if now, _ := os.Stat(path); kept[i] != nil && !os.SameFile(kept[i], now) {
+		if current, _ := os.Stat(path); keepInfos[i] != nil && !os.SameFile(keepInfos[i], current) {
 			return fmt.Errorf("%w: it would hide %s; choose another", ErrTree, path)
 		}
 	}

@@ -56,9 +56,9 @@ func (c *Credential) Privileged() bool {
 }
 
 // Chown makes the user the owner of a file, without following a symbolic link. It does nothing if c is nil.
-func (c *Credential) Chown(in *os.Root, name string) error {
+func (c *Credential) Chown(root *os.Root, name string) error {
 	if c == nil {
 		return nil
 	}
-	return in.Lchown(name, c.UID, c.GID)
+	return root.Lchown(name, c.UID, c.GID)
 }

@@ -13,7 +13,9 @@ import (
 // ErrUnhandled is wrapped if a signal might kill a worker, or be ignored by it.
 var ErrUnhandled = errors.New("none of its processes handles")
 
-// identity holds the variables that a launcher sets differently for each worker. Shells and subprocesses inherit them.
+// identity holds the variables that a launcher sets differently for each worker. A worker is one copy of the training
+// program that a launcher such as torchrun has started. Its shells and subprocesses inherit the variables, and so
+// count as the same worker.
 type identity struct{ localRank, world, errorFile string }
 
 // identityOf returns a process's identity, or inherited if the process has overwritten or cleared its environment.
@@ -56,19 +58,20 @@ func findWorkers(root int, signal syscall.Signal, required confidence) ([]Ref, e
 	if err != nil {
 		return nil, err
 	}
-	below, err := Descendants(root)
+	descendants, err := Descendants(root)
 	if err != nil {
 		return nil, err
 	}
-	workers, own := workersByIdentity(append([]Stat{top}, below...), signal, required)
-	launcher := false
-	ownRank := cmp.Or(own.localRank, "0") // a command with several GPUs may have no local rank
+	workers, rootID := workersByIdentity(append([]Stat{top}, descendants...), signal, required)
+	rootIsLauncher := false
+	rootRank := cmp.Or(rootID.localRank, "0") // a command with several GPUs may have no local rank
 	for id := range workers {
 		// Lightning's first process starts the other workers and remains worker 0.
-		launcher = launcher || id != own && (id.errorFile != own.errorFile || id.localRank == ownRank)
+		startedByRoot := id != rootID && (id.errorFile != rootID.errorFile || id.localRank == rootRank)
+		rootIsLauncher = rootIsLauncher || startedByRoot
 	}
-	if launcher {
-		delete(workers, own)
+	if rootIsLauncher {
+		delete(workers, rootID)
 	}
 	var handlers []Ref
 	for _, w := range workers {
@@ -110,7 +113,7 @@ func workersByIdentity(tree []Stat, signal syscall.Signal, required confidence) 
 		}
 		w := workers[id]
 		h := handlerOf(p.PID, signal)
-		if h.confidence == doubtful && isRuntimeProgram(p, tree) {
+		if h.confidence == doubtful && isGoOrNodeProgram(p, tree) {
 			h.confidence = deliberate
 		}
 		if isMPILauncher(p.PID) {

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// searchDepth reaches /var/lib/php/sessions from /var.
+	// searchDepth is deep enough to reach /var/lib/php/sessions from /var.
 	searchDepth = 3
 	// maxSearchedEntries limits the entries that are read from each directory, so that a full spool does not delay a lane.
 	maxSearchedEntries = 4096
@@ -41,7 +41,9 @@ type dirSearch struct {
 }
 
 func (s *dirSearch) visit(dir string, depth int) {
-	if kind, mounted := s.types[dir]; mounted && !slices.Contains(localFileSystems, kind) || slices.Contains(s.except, dir) {
+	kind, mounted := s.types[dir]
+	nonLocal := mounted && !slices.Contains(localFileSystems, kind)
+	if nonLocal || slices.Contains(s.except, dir) {
 		return
 	}
 	const othersEnter, othersWrite fs.FileMode = 0o001, 0o002

@@ -27,16 +27,16 @@ const (
 
 // Hub is member 0's side of the remote shell. It passes commands from the lane's Unix socket to the members.
 type Hub struct {
-	ticket  Ticket
-	hosts   []string
-	byKey   map[string]int
-	members []member // the first is unused
+	ticket      Ticket
+	hosts       []string
+	memberByKey map[string]int
+	members     []member // indexed by member number; entry 0 is unused
 	// joinTimeout limits a command's wait for a member that has not started yet.
 	joinTimeout time.Duration
 	listener    net.Listener
 
-	mu      sync.Mutex
-	missing int
+	mu             sync.Mutex
+	missingMembers int
 }
 
 type member struct {
@@ -56,16 +56,16 @@ func Listen(ctx context.Context, address string, ports portrange.Range, hosts []
 		}
 	}
 	h := &Hub{
-		ticket: make(Ticket, portBytes+secretBytes), hosts: hosts, byKey: make(map[string]int), members: make([]member, len(hosts)),
-		joinTimeout: joinTimeout, listener: netutil.LimitListener(listener, len(hosts)+maxUnauthenticated), missing: len(hosts) - 1,
+		ticket: make(Ticket, portBytes+secretBytes), hosts: hosts, memberByKey: make(map[string]int), members: make([]member, len(hosts)),
+		joinTimeout: joinTimeout, listener: netutil.LimitListener(listener, len(hosts)+maxUnauthenticated), missingMembers: len(hosts) - 1,
 	}
 	binary.BigEndian.PutUint16(h.ticket, uint16(listener.Addr().(*net.TCPAddr).Port))
 	_, _ = rand.Read(h.ticket[portBytes:]) // never fails
 	for i := 1; i < len(hosts); i++ {
-		h.byKey[string(h.ticket.key(i).PublicKey().Marshal())] = i
+		h.memberByKey[string(h.ticket.key(i).PublicKey().Marshal())] = i
 		h.members[i].joined = make(chan struct{})
 	}
-	go acceptAll(ctx, h.listener, h.admit)
+	go acceptAll(ctx, h.listener, h.serveMember)
 	return h, nil
 }
 
@@ -91,13 +91,14 @@ func acceptAll(ctx context.Context, listener net.Listener, handle func(net.Conn)
 	}
 }
 
-// admit keeps a member's connection until it ends. The member is the SSH server, since it runs the commands.
-func (h *Hub) admit(conn net.Conn) {
+// serveMember authenticates a member, and keeps its connection until that ends. The member is the SSH server, because
+// it runs the commands.
+func (h *Hub) serveMember(conn net.Conn) {
 	number := 0
 	client, err := connect(conn, &ssh.ClientConfig{
 		Auth: []ssh.AuthMethod{ssh.PublicKeys(h.ticket.key(0))},
 		HostKeyCallback: func(_ string, _ net.Addr, key ssh.PublicKey) error {
-			number = h.byKey[string(key.Marshal())]
+			number = h.memberByKey[string(key.Marshal())]
 			if number == 0 {
 				return errors.New("not a member of this attempt")
 			}
@@ -117,8 +118,8 @@ func (h *Hub) join(number int, client *ssh.Client) bool {
 		return false
 	}
 	m.client = client
-	h.missing--
-	if h.missing == 0 {
+	h.missingMembers--
+	if h.missingMembers == 0 {
 		h.listener.Close()
 	}
 	close(m.joined)
@@ -132,7 +133,7 @@ func (h *Hub) Serve(ctx context.Context, socket net.Listener, local Runner) {
 	s.config.AddHostKey(h.ticket.key(-1))
 	s.runner = func(host string) Runner {
 		return func(ctx context.Context, command string, stdio Stdio) (int, error) {
-			switch number := h.find(host); number {
+			switch number := h.memberOf(host); number {
 			case -1:
 				return 0, fmt.Errorf("%q is not a member of this gang; use the hosts in $GANGD_HOSTFILE", host)
 			case 0:
@@ -149,8 +150,8 @@ func (h *Hub) Serve(ctx context.Context, socket net.Listener, local Runner) {
 	})
 }
 
-// find returns the member number of a host, or -1. Open MPI strips the domain from names.
-func (h *Hub) find(host string) int {
+// memberOf returns the member number of a host, or -1. Open MPI strips the domain from names.
+func (h *Hub) memberOf(host string) int {
 	if number := slices.Index(h.hosts, host); number >= 0 {
 		return number
 	}

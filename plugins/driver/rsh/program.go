@@ -18,15 +18,15 @@ const Argument = "rsh"
 // the directory that was passed to Install. It returns the exit code.
 func Main(args []string) int {
 	if len(args) < 3 {
-		return report(os.Stderr, errors.New("usage: $GANGD_RSH HOST COMMAND [ARGUMENT...]"))
+		return reportError(os.Stderr, errors.New("usage: $GANGD_RSH HOST COMMAND [ARGUMENT...]"))
 	}
 	// The socket's absolute path may be too long.
 	if err := os.Chdir(args[0]); err != nil {
-		return report(os.Stderr, err)
+		return reportError(os.Stderr, err)
 	}
 	code, err := call(socketName, args[1], strings.Join(args[2:], " "), Stdio{os.Stdin, os.Stdout, os.Stderr})
 	if err != nil {
-		return report(os.Stderr, err)
+		return reportError(os.Stderr, err)
 	}
 	return code
 }

@@ -91,12 +91,12 @@ func serveSession(channel ssh.Channel, requests <-chan *ssh.Request, run Runner)
 	}()
 	code, err := run(ctx, exec.Command, Stdio{channel, channel, channel.Stderr()})
 	if err != nil {
-		code = report(channel.Stderr(), err)
+		code = reportError(channel.Stderr(), err)
 	}
 	_, _ = channel.SendRequest("exit-status", false, ssh.Marshal(struct{ Status uint32 }{uint32(code)}))
 }
 
-func report(stderr io.Writer, err error) int {
+func reportError(stderr io.Writer, err error) int {
 	fmt.Fprintln(stderr, "gangd rsh:", err)
 	return exitFailure
 }

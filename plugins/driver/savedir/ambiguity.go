@@ -7,8 +7,9 @@ import (
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
-// ambiguity returns a warning about a path in a directory's view whose content may not be what the program expects, or "".
-func (m Member) ambiguity(dir int, view map[string]checkpoint.File, trees []checkpoint.Tree) string {
+// ambiguityWarning returns a warning about a restored path whose content may not be what the program expects, or "".
+// view holds the files that the directory gets, keyed by path.
+func (m Member) ambiguityWarning(dir int, view map[string]checkpoint.File, trees []checkpoint.Tree) string {
 	replaced := func(f checkpoint.File) bool {
 		got, restored := view[f.Path]
 		return restored && got.Rank != dir && got.SHA256 != f.SHA256 && !f.Log && !isLog(f.Path) && !isTemporary(f.Path)

@@ -8,7 +8,8 @@ import (
 )
 
 const (
-	// backgroundAfter is how long a file must keep changing before the signal to count as background activity, in settle times.
+	// backgroundAfter is how long a file must keep changing before the signal to count as background activity. Its
+	// unit is the settle time.
 	backgroundAfter = 3
 	// maxLogGrowth is how many bytes a log may grow in that time. A save is written faster.
 	maxLogGrowth = 256 << 10
@@ -24,12 +25,12 @@ type background struct {
 	streaks map[string]streak
 	// logs holds the files that are treated as logs in this save, regardless of their names.
 	logs map[string]bool
-	// state is the name of the rank's only file, if the program continuously replaces it. Every version of that file
-	// is complete.
-	state string
+	// stateFile is the name of the rank's only file, if the program continuously replaces that file. Every version of
+	// it is complete.
+	stateFile string
 }
 
-// streak is a series of changes to one file, each within the settle time of the last.
+// streak is a sequence of changes to one file, each of which came within the settle time of the previous one.
 type streak struct {
 	began, latest time.Time
 	first         version
@@ -49,8 +50,9 @@ func (b *background) observe(name string, v version, now time.Time, settle time.
 	b.streaks[name] = s
 }
 
-// DetectLogs exempts text files from settling for as long as they are continuously appended to. A file that has
-// stopped growing may be a save. DetectLogs must not be called after a signal.
+// DetectLogs finds the text files that the program continuously appends to, so that they do not keep the directory
+// from settling. A file loses that exemption when it stops growing, because it may be a save. DetectLogs must not be
+// called after a signal.
 func (d *Dir) DetectLogs() {
 	for name, s := range d.longStreaks() {
 		switch {
@@ -76,7 +78,7 @@ func (d *Dir) DetectBackground(onlyRank bool) {
 		case nested && s.isAppended(v), hidden && (s.isAppended(v) || v.bytes <= maxLogGrowth):
 			d.background.logs[name] = true
 		case onlyRank && s.replaced && !nested && d.holdsOnly(name):
-			d.background.state = name
+			d.background.stateFile = name
 		}
 	}
 }
@@ -96,8 +98,8 @@ func (d *Dir) longStreaks() map[string]streak {
 }
 
 // isAppended reports whether the file has grown as slowly as a log.
-func (s streak) isAppended(now version) bool {
-	growth := now.bytes - s.first.bytes
+func (s streak) isAppended(current version) bool {
+	growth := current.bytes - s.first.bytes
 	return !s.replaced && growth > 0 && growth <= maxLogGrowth
 }
 
@@ -112,5 +114,5 @@ func (d *Dir) holdsOnly(name string) bool {
 
 // replacesState reports whether a change to the file is part of replacing the state file.
 func (b *background) replacesState(name string) bool {
-	return b.state != "" && (name == b.state || isTemporary(name))
+	return b.stateFile != "" && (name == b.stateFile || isTemporary(name))
 }

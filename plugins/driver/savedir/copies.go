@@ -50,17 +50,18 @@ func (p *Plan) groupFiles(dirs []int) (files []*restoredFile) {
 	return files
 }
 
-// chooseSources gives every directory its own copy of each file, as far as the budget in bytes allows. Beyond that,
-// the directories that are expected only to read a file share one copy.
-func (p *Plan) chooseSources(dirs []int, budget int64) {
+// chooseSources decides which restored files are downloaded, and which are hard links. Every directory gets its own
+// copy of each file, until budgetBytes is used up. Beyond that, the directories that are expected only to read a file
+// share one copy.
+func (p *Plan) chooseSources(dirs []int, budgetBytes int64) {
 	for _, f := range p.groupFiles(dirs) {
 		first := f.placements[f.dirs[0]][0]
-		budget -= f.Bytes * int64(len(f.dirs)-1)
+		budgetBytes -= f.Bytes * int64(len(f.dirs)-1)
 		private := 0 // counts the directories whose copy is not shared
 		switch {
-		case budget >= 0:
+		case budgetBytes >= 0:
 			private = len(f.dirs)
-		case first.origin == own || first.origin == inherited || f.Rank == 0: // the first rank of a new node may write what rank 0 does
+		case first.origin == own || first.origin == inherited || f.Rank == 0: // the first rank of a new node may write the same files as rank 0
 			private = 1
 		}
 		source := f.File

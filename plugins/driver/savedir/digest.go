@@ -39,7 +39,7 @@ func compareContents(changes []change) {
 	slices.SortFunc(changes, func(a, b change) int { return cmp.Compare(a.entry.bytes, b.entry.bytes) })
 	var budget digestBudget
 	for i, c := range changes {
-		if !c.entry.mode.IsRegular() || c.parsed.stem != c.parsed.slot { // it may be a shard
+		if !c.entry.mode.IsRegular() || c.parsed.stem != c.parsed.slot { // skip files that may be shards
 			continue
 		}
 		digest := ""

@@ -14,10 +14,11 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// Dir tracks the checkpoint directory of one rank, or of one node, through an attempt. It is not safe for concurrent use.
+// Dir tracks the checkpoint directory of one rank, or of one node, through an attempt. It is not safe for concurrent
+// use. The package comment defines its terms.
 //
-// entries always equals the latest listing. The burst numbers are ordered: committed <= baseline <= requested <=
-// burst, and no entry belongs to a later burst.
+// The map entries always equals the latest listing. The burst numbers are ordered: committedBurst <= baselineBurst <=
+// requestedBurst <= burst, and no entry belongs to a later burst.
 type Dir struct {
 	// Rank is the first rank that uses the directory.
 	Rank int
@@ -53,14 +54,15 @@ type Dir struct {
 	burst int
 	// settled is true once the current burst has ended.
 	settled bool
-	// committed is the last burst of the newest checkpoint. Only bursts after baseline belong to the current save.
-	committed, baseline int
-	changedAt           time.Time
-	lastChanged         string
-	// workers is how many processes were signalled for this save.
-	workers int
-	// requested is the last burst before that signal.
-	requested int
+	// committedBurst is the last burst of the newest checkpoint. Only the bursts after baselineBurst belong to the
+	// current save.
+	committedBurst, baselineBurst int
+	changedAt                     time.Time
+	lastChanged                   string
+	// signalledWorkers is how many processes were signalled for this save.
+	signalledWorkers int
+	// requestedBurst is the last burst before that signal.
+	requestedBurst int
 
 	history history
 	// pending describes the latest snapshot, until the leader reports whether it was committed.
@@ -69,41 +71,43 @@ type Dir struct {
 	latestContents map[checkpoint.Content]bool
 	background     background
 
-	// series numbers the saves of each kind of file.
+	// series numbers the saves of each kind of file. It is keyed by kind.
 	series map[string]*series
 	// digests holds the SHA-256 of small files as of when they were last recorded or restored.
 	digests map[string]string
 	// round is used only if each rank writes its own marker.
 	round round
-	// unrecorded holds the paths that were written since the Node was last quiet. It is nil if nothing has changed.
+	// unrecorded holds the paths whose writes have not been added to a series yet. They are added once no directory
+	// of the Node is being written. It is nil if nothing has changed.
 	unrecorded map[string]saves.Write
 	scannedAt  int64 // Unix milliseconds
 }
 
 // history describes the directory's part in the newest checkpoint.
 type history struct {
-	// files is how many files the directory had written since the previous checkpoint.
-	files  int
-	series []checkpoint.History // set only in a Plan
+	// newFiles is how many files the directory had written since the previous checkpoint.
+	newFiles int
+	series   []checkpoint.History // set only in a Plan
 }
 
-// entry holds the state of one path. born <= burst, and both are 0 for a restored path that has not changed.
+// entry holds the state of one path. createdBurst <= burst, and both are 0 for a restored path that has not changed.
 type entry struct {
 	version
-	// born is the burst in which the path appeared, and burst is the one in which it last changed.
-	born, burst int
-	// seen is Dir.clock at the last change, and wrote is the file system's time of that change.
-	seen, wrote int64
+	// createdBurst is the burst in which the path appeared, and burst is the one in which it last changed.
+	createdBurst, burst int
+	// seenAt is the value of Dir.clock at the last change. wroteAt is the file system's time of that change, in Unix
+	// nanoseconds.
+	seenAt, wroteAt int64
 	// content is zero until this version has been uploaded.
 	content checkpoint.Content
 	origin  origin
-	// copyOf is the SHA-256 of a borrowed file, for as long as the program may have only touched it without changing
-	// its content.
+	// copyOf is the SHA-256 of a borrowed file. It is cleared once the program is known to have changed the content,
+	// rather than only touched the file.
 	copyOf string
 	// superseded is true if keep = "newest" has left this version out of a checkpoint.
 	superseded bool
-	// fullBurst is the last burst in which the file was written while the disk was full, or 0.
-	fullBurst int
+	// diskFullBurst is the last burst in which the file was written while the disk was full, or 0.
+	diskFullBurst int
 }
 
 // origin determines which directory saves an entry.
@@ -182,7 +186,7 @@ func (d *Dir) recordChange(name string, v version, now time.Time) {
 		delete(d.unrecorded, name)
 		return
 	}
-	at := min(max(millis(v.changed), d.scannedAt), now.UnixMilli())
+	at := min(max(millis(v.ctime), d.scannedAt), now.UnixMilli())
 	d.unrecorded[name] = saves.Write{Begin: cmp.Or(d.unrecorded[name].Begin, at), End: at}
 }
 
@@ -193,19 +197,19 @@ func (d *Dir) update(name string, v version) bool {
 	e := d.entries[name]
 	switch {
 	case e == nil || e.mode.Type() != v.mode.Type():
-		d.entries[name] = &entry{version: v, born: d.burst, burst: d.burst, seen: d.clock, wrote: v.changed}
+		d.entries[name] = &entry{version: v, createdBurst: d.burst, burst: d.burst, seenAt: d.clock, wroteAt: v.ctime}
 		delete(d.removed, name)
 		return true
 	case e.same(v) || e.origin == replica && e.sameContent(v):
 		e.version = v
 	case v.mode.IsDir(): // a directory's changes are detected from its entries
 		e.version = v
-		e.seen = d.clock
+		e.seenAt = d.clock
 	default:
 		if e.file != v.file || e.bytes != v.bytes {
 			e.copyOf = ""
 		}
-		*e = entry{version: v, born: e.born, burst: d.burst, seen: d.clock, wrote: v.changed, copyOf: e.copyOf, fullBurst: e.fullBurst}
+		*e = entry{version: v, createdBurst: e.createdBurst, burst: d.burst, seenAt: d.clock, wroteAt: v.ctime, copyOf: e.copyOf, diskFullBurst: e.diskFullBurst}
 		return true
 	}
 	return false
@@ -223,11 +227,13 @@ func (d *Dir) changedSince(burst int) []string {
 	return names
 }
 
-// written returns the files that the current save has completed.
-func (d *Dir) written() []string { return slices.DeleteFunc(d.changedSince(d.baseline), d.temporary) }
+// completedFiles returns the files that the current save has completed.
+func (d *Dir) completedFiles() []string {
+	return slices.DeleteFunc(d.changedSince(d.baselineBurst), d.mayBeRenamed)
+}
 
 // Written reports whether the current save has completed a file.
-func (d *Dir) Written() bool { return len(d.written()) > 0 }
+func (d *Dir) Written() bool { return len(d.completedFiles()) > 0 }
 
 // SettledAt returns when the directory settled, or when it will settle unless it changes again.
 func (d *Dir) SettledAt() time.Time { return d.changedAt.Add(d.settings.Settle) }
@@ -240,7 +246,7 @@ func (d *Dir) Busy(now time.Time, isOpen func(process.FileID) bool) string {
 	if now.Before(d.SettledAt()) {
 		return fmt.Sprintf("%s changed within the last %v; if that never ends, name logs *.log, save less often, or lower settle", d.lastChanged, d.settings.Settle)
 	}
-	for _, name := range d.changedSince(d.baseline) {
+	for _, name := range d.changedSince(d.baselineBurst) {
 		if !d.background.replacesState(name) && isOpen(d.entries[name].file) {
 			return name + " is still open for writing"
 		}
@@ -252,26 +258,26 @@ func (d *Dir) Busy(now time.Time, isOpen func(process.FileID) bool) string {
 // is the step of that checkpoint, or 0.
 func (d *Dir) Begin(committed int) {
 	if d.pending != nil && d.pending.step == committed {
-		d.committed = d.pending.burst
+		d.committedBurst = d.pending.burst
 		d.history = d.pending.history
 		d.pending = nil
 	}
-	d.baseline = d.committed
-	d.requested = d.committed
-	d.workers = 0
+	d.baselineBurst = d.committedBurst
+	d.requestedBurst = d.committedBurst
+	d.signalledWorkers = 0
 	d.background = background{}
 }
 
 // Request records that the given number of workers are about to be signalled. Only later changes count as the response.
 func (d *Dir) Request(workers int) {
-	d.baseline = d.burst
-	d.requested = d.burst
-	d.workers = workers
+	d.baselineBurst = d.burst
+	d.requestedBurst = d.burst
+	d.signalledWorkers = workers
 	d.settled = true
 }
 
 // Answered reports whether a file has changed since Request or, without a request, since the newest checkpoint.
-func (d *Dir) Answered() bool { return len(d.changedSince(d.requested)) > 0 }
+func (d *Dir) Answered() bool { return len(d.changedSince(d.requestedBurst)) > 0 }
 
 // WithdrawRequest makes all changes since the newest checkpoint count again.
-func (d *Dir) WithdrawRequest() { d.baseline = d.committed }
+func (d *Dir) WithdrawRequest() { d.baselineBurst = d.committedBurst }

@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// fullBytes is the free space below which a write has probably failed.
+	// fullBytes is the amount of free space below which the disk counts as full, and a write has probably failed.
 	fullBytes = 1 << 20
-	// blockBytes divides the block size of every file system.
+	// blockBytes is a divisor of every file system's block size.
 	blockBytes = 512
 	// inlineBytes is how much data a file may store in its inode, without blocks.
 	inlineBytes = 4096
@@ -59,7 +59,7 @@ func (d *Dir) markTruncated() {
 	for _, name := range d.changedSince(d.burst - 1) {
 		e := d.entries[name]
 		if e.bytes%blockBytes == 0 || e.mode.IsRegular() && d.hasHoles(name, e.bytes) {
-			e.fullBurst = d.burst
+			e.diskFullBurst = d.burst
 		}
 	}
 }
@@ -91,7 +91,7 @@ func (d *Dir) checkNotFull() error {
 	}
 	for _, s := range d.series {
 		for _, name := range s.current { // a truncated file blocks saves until it is written again, or has a successor
-			if e := d.entries[name]; e != nil && e.fullBurst > 0 && e.fullBurst == e.burst {
+			if e := d.entries[name]; e != nil && e.diskFullBurst > 0 && e.diskFullBurst == e.burst {
 				return fmt.Errorf("%s may be truncated, because it was written while the disk was full; write it again or delete it", name)
 			}
 		}

@@ -3,13 +3,25 @@
 // A checkpoint is the content of a gang's directories at a moment when they hold one whole save. The program does not
 // announce that moment, so each node collects evidence, and the leader decides.
 //
+// # Terms
+//
+//   - A save is one set of state files that the program writes.
+//   - The settle time (checkpoint_settle) is how long a directory must stay unchanged to be settled.
+//   - A burst is a period of changes that are less than a settle time apart.
+//   - A file's kind is its path with all numbers replaced by 0. A series counts the saves that have
+//     written files of one kind.
+//   - A marker is a file that the program writes last, to declare a save complete.
+//   - A tree lists the files that one directory contributes to a checkpoint. The gang's pool holds
+//     their contents in the blob store.
+//   - A view is the set of files that one directory gets when a checkpoint is restored.
+//
 // # Algorithm
 //
-//  1. Scan. A Dir lists its directory several times in each settle time, and compares the version of
-//     each path with the last. Changes that are less than a settle time apart form a burst (dir.go).
+//  1. Scan. A Dir lists its directory several times in each settle time, compares the version of
+//     each path with the previous one, and groups the changes into bursts (dir.go).
 //  2. Number. Once nothing is changing or open for writing, the Node adds each changed file to the
-//     series of its kind, which is its path without numbers. A series counts the saves that have
-//     written it (node.go, series.go). If each rank writes a marker, a round counts those (round.go).
+//     series of its kind (node.go, series.go). If each rank writes a marker, a round counts those
+//     markers (round.go).
 //  3. Report. Status describes the series. Package saves compares the series of all members, and the
 //     leader orders the snapshot of a Version that it has found complete (status.go, summary.go).
 //  4. Save. A Snapshot seals the directory as a tree, and uploads what has changed (snapshot.go).

@@ -13,7 +13,7 @@ import (
 )
 
 // PlanFinal lists the directory of a program that has succeeded, and whose processes are gone. The directory is then
-// a result, so the list waits for no marker, and omits no file because of its name or age. hasFiles is false if the
+// a result, so PlanFinal requires no marker, and omits no file because of its name or age. hasFiles is false if the
 // directory neither adds a file to a checkpoint, nor deletes a file of another directory.
 func (d *Dir) PlanFinal(now time.Time) (plan checkpoint.PlannedDir, hasFiles bool, err error) {
 	d.final = true
@@ -46,8 +46,8 @@ func (d *Dir) PlanFinal(now time.Time) (plan checkpoint.PlannedDir, hasFiles boo
 	return plan, hasFiles, nil
 }
 
-// LatestContents returns the contents that the latest snapshot has in the gang's pool, or else the contents that were
-// restored from that pool.
+// LatestContents returns the contents that the latest snapshot has stored in the gang's pool. Before the first
+// snapshot, it returns the contents that were restored from that pool.
 func (d *Dir) LatestContents() []checkpoint.Content {
 	return slices.Collect(maps.Keys(d.latestContents))
 }

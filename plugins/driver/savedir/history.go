@@ -16,12 +16,12 @@ const maxHistories = 1024
 // markerKind is the series kind of all markers. It cannot collide with the kind of any path.
 const markerKind = "/marker"
 
-// hashes matches the parts of a name that are random or derived from the content.
-var hashes = regexp.MustCompile(`[0-9a-f]{8,}`)
+// hashPattern matches the parts of a name that are random or derived from the content.
+var hashPattern = regexp.MustCompile(`[0-9a-f]{8,}`)
 
-// seriesOf returns the series of a path, which ends in a slash for a folder.
+// seriesOf returns the series of a path, and creates it if necessary. The path of a folder must end in a slash.
 func (d *Dir) seriesOf(name string) *series {
-	kind := pattern(hashes.ReplaceAllString(name, "0"))
+	kind := maskNumbers(hashPattern.ReplaceAllString(name, "0"))
 	if d.isMarker(name) {
 		kind = markerKind
 	}
@@ -34,7 +34,7 @@ func (d *Dir) seriesOf(name string) *series {
 // storedHistories returns what the next attempt needs to continue the numbering.
 func (d *Dir) storedHistories() (all []checkpoint.History) {
 	for _, s := range d.series {
-		if s.deleted != "" {
+		if s.deletedName != "" {
 			continue
 		}
 		s.saved = true
@@ -61,7 +61,7 @@ func (d *Dir) restoreHistories(all []checkpoint.History, placements []placement)
 		s := d.seriesOf(h.Name)
 		s.History = h
 		s.Writes = slices.Clone(h.Writes)
-		s.expected = h.Files
+		s.previousFiles = h.Files
 		s.saved = true
 		s.modified = s.latest().End
 		s.wroteAt = modified[h.Name]

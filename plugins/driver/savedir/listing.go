@@ -32,9 +32,9 @@ type version struct {
 	mode     fs.FileMode
 	bytes    int64
 	modified int64 // Unix nanoseconds
-	// changed is the ctime. It reveals a write that preserved the size and modification time.
-	changed int64
-	links   uint64
+	// ctime is the inode's change time, in Unix nanoseconds. It reveals a write that preserved the size and modification time.
+	ctime int64
+	links uint64
 }
 
 func versionOf(info fs.FileInfo) version {
@@ -44,7 +44,7 @@ func versionOf(info fs.FileInfo) version {
 		mode:     info.Mode() & (fs.ModeType | fs.ModePerm),
 		bytes:    info.Size(),
 		modified: info.ModTime().UnixNano(),
-		changed:  stat.Ctim.Nano(),
+		ctime:    stat.Ctim.Nano(),
 		links:    uint64(stat.Nlink),
 	}
 }
@@ -55,7 +55,7 @@ func (v version) sameContent(o version) bool {
 }
 
 func (v version) same(o version) bool {
-	return v.sameContent(o) && v.mode == o.mode && (v.changed == o.changed || v.links != o.links)
+	return v.sameContent(o) && v.mode == o.mode && (v.ctime == o.ctime || v.links != o.links)
 }
 
 // listing maps the paths in a checkpoint directory to their versions.
@@ -102,8 +102,8 @@ func isListed(entry fs.DirEntry, final bool) bool {
 // logNames are the usual names of logs, and the run metadata of Lightning.
 var logNames = []string{"log.txt", "metrics.csv", "metrics.jsonl", "hparams.yaml"}
 
-// isLog reports whether a file is saved as far as it has been written. A log neither delays
-// a checkpoint nor causes one.
+// isLog reports whether a file is a log, judging by its name. A log is saved as far as it has been written, and
+// neither delays a checkpoint nor causes one.
 func isLog(name string) bool {
 	base := path.Base(name)
 	return strings.HasSuffix(base, ".log") || strings.HasSuffix(base, "_log.jsonl") || strings.Contains(base, ".tfevents.") ||
@@ -120,13 +120,13 @@ func isTemporary(name string) bool {
 	return isPartial(name) || strings.HasPrefix(name, ".") && name != dcpMetadata
 }
 
-var number = regexp.MustCompile(`[0-9]+`)
+var numberPattern = regexp.MustCompile(`[0-9]+`)
 
-// pattern returns a key that is the same for paths that differ only in step or rank numbers.
-func pattern(name string) string { return number.ReplaceAllString(name, "0") }
+// maskNumbers replaces each number in a path with 0. The result is the same for paths that differ only in step or rank numbers.
+func maskNumbers(name string) string { return numberPattern.ReplaceAllString(name, "0") }
 
-// siblings returns a key that is the same for siblings such as step-10 and step-20.
-func siblings(name string) string { return path.Join(path.Dir(name), pattern(path.Base(name))) }
+// siblingKey returns a key that is the same for siblings such as step-10 and step-20.
+func siblingKey(name string) string { return path.Join(path.Dir(name), maskNumbers(path.Base(name))) }
 
 // withParents returns the set of the paths and the directories that contain them.
 func withParents(names []string) map[string]bool {

@@ -24,7 +24,7 @@ func (d *Dir) markerRank(name string) string {
 	if !d.marksEachRank() {
 		return ""
 	}
-	for _, rank := range slices.Backward(number.FindAllString(name, -1)) {
+	for _, rank := range slices.Backward(numberPattern.FindAllString(name, -1)) {
 		if matchesMarker(strings.ReplaceAll(d.settings.Marker, saves.EachRank, rank), name) {
 			return rank
 		}
@@ -32,7 +32,7 @@ func (d *Dir) markerRank(name string) string {
 	return ""
 }
 
-// markerStep returns the part of a marker's path that counts saves, or "" if that may be the rank.
+// markerStep returns the part of a marker's path that counts saves. It returns "" if that number may be the rank instead.
 func (d *Dir) markerStep(name string) string {
 	if parseName(strings.ReplaceAll(d.settings.Marker, saves.EachRank, "0")).step != parseName(d.settings.Marker).step {
 		return ""
@@ -40,7 +40,8 @@ func (d *Dir) markerStep(name string) string {
 	return parseName(name).step
 }
 
-// matchesMarker matches a pattern against the path, or against the file's name if it has no slash.
+// matchesMarker reports whether a path matches a marker pattern. A pattern without a slash is matched against the
+// file's base name.
 func matchesMarker(marker, name string) bool {
 	if marker == "" || strings.HasSuffix(name, "/") || isPartial(name) {
 		return false
@@ -65,30 +66,30 @@ func (n *Node) mayHaveMoreWorkers(d *Dir) bool {
 	return d.marksEachRank() && len(d.round.markers)*n.Ranks < d.ranks*n.GPUs
 }
 
-// temporary reports whether the program may be about to rename a path.
-func (d *Dir) temporary(name string) bool { return isTemporary(name) && !d.isMarker(name) }
+// mayBeRenamed reports whether a path is temporary, so that the program may be about to rename it.
+func (d *Dir) mayBeRenamed(name string) bool { return isTemporary(name) && !d.isMarker(name) }
 
 // changeAfterMarker describes how the directory has changed since its newest marker was written, or returns "".
 // Deleting older saves does not count.
 func (d *Dir) changeAfterMarker() string {
 	marker := d.series[markerKind]
-	if marker.deleted != "" {
-		return fmt.Sprintf("the marker %s has been deleted", shorten(marker.deleted))
+	if marker.deletedName != "" {
+		return fmt.Sprintf("the marker %s has been deleted", shorten(marker.deletedName))
 	}
 	var declared int64
 	for _, name := range marker.current {
 		if e := d.entries[name]; e != nil {
-			declared = max(declared, e.wrote)
+			declared = max(declared, e.wroteAt)
 		}
 	}
 	for _, kind := range slices.Sorted(maps.Keys(d.series)) {
 		s := d.series[kind]
-		if s.deleted != "" && s.modified > marker.previousEnd() && s.deletedAt > marker.recordedAt {
-			return fmt.Sprintf("%s was deleted after the marker %s", shorten(s.deleted), shorten(marker.Name))
+		if s.deletedName != "" && s.modified > marker.previousEnd() && s.deletedAt > marker.recordedAt {
+			return fmt.Sprintf("%s was deleted after the marker %s", shorten(s.deletedName), shorten(marker.Name))
 		}
 		for _, name := range slices.Sorted(maps.Values(s.current)) {
 			e := d.entries[strings.TrimSuffix(name, "/")]
-			if e == nil || e.wrote <= declared {
+			if e == nil || e.wroteAt <= declared {
 				continue
 			}
 			// A folder that holds the marker may be renamed into place afterwards.

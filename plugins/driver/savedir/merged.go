@@ -20,7 +20,8 @@ func (m Member) mergedView(trees []checkpoint.Tree, files []checkpoint.File) (ma
 	}
 	replaced := slices.DeleteFunc(slices.Clone(files), func(f checkpoint.File) bool {
 		latest, kept := view[f.Path]
-		return !kept || latest.SHA256 == f.SHA256 && latest.Target == f.Target || f.Log || isLog(f.Path) || isTemporary(f.Path)
+		sameContent := latest.SHA256 == f.SHA256 && latest.Target == f.Target
+		return !kept || sameContent || f.Log || isLog(f.Path) || isTemporary(f.Path)
 	})
 	if len(replaced) == 0 {
 		if m.MaybeIndependent && !m.savedAll(files) {
@@ -44,14 +45,14 @@ func (m Member) mergedView(trees []checkpoint.Tree, files []checkpoint.File) (ma
 
 // savedAll reports whether the member itself saved an identical copy of each file.
 func (m Member) savedAll(files []checkpoint.File) bool {
-	own := make(map[string]checkpoint.File)
+	ownFiles := make(map[string]checkpoint.File)
 	for _, f := range files {
 		if f.Rank == m.First {
-			own[f.Path] = f
+			ownFiles[f.Path] = f
 		}
 	}
 	return !slices.ContainsFunc(files, func(f checkpoint.File) bool {
-		mine, saved := own[f.Path]
-		return !saved || mine.SHA256 != f.SHA256 || mine.Target != f.Target
+		ownFile, saved := ownFiles[f.Path]
+		return !saved || ownFile.SHA256 != f.SHA256 || ownFile.Target != f.Target
 	})
 }

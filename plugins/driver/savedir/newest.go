@@ -13,20 +13,20 @@ func (d *Dir) markSuperseded(written []string) {
 	touched := withParents(written)
 	continued := make(map[string]bool)
 	for name := range touched {
-		if e := d.entries[name]; e != nil && e.born > d.baseline {
-			continued[siblings(name)] = true
+		if e := d.entries[name]; e != nil && e.createdBurst > d.baselineBurst {
+			continued[siblingKey(name)] = true
 		}
 	}
 	// A single state file replaces all others.
-	single := len(written) == 1 && d.workers == 1 && d.history.files <= 1 && path.Dir(written[0]) == "."
+	single := len(written) == 1 && d.signalledWorkers == 1 && d.history.newFiles <= 1 && path.Dir(written[0]) == "."
 	for name, e := range d.entries {
 		for part := name; part != "." && !touched[part]; part = path.Dir(part) {
-			e.superseded = e.superseded || single || continued[siblings(part)]
+			e.superseded = e.superseded || single || continued[siblingKey(part)]
 		}
 	}
 }
 
-// withLinkTargets adds the superseded paths that the links among names lead to or through.
+// withLinkTargets returns names, plus each superseded path that one of the symbolic links in names leads to or through.
 func (d *Dir) withLinkTargets(names, superseded []string) []string {
 	for i := 0; i < len(names) && len(superseded) > 0; i++ {
 		if d.entries[names[i]].mode.Type() != fs.ModeSymlink {

@@ -19,9 +19,9 @@ type Node struct {
 	// Started is when the attempt began.
 	Started time.Time
 
-	// signalled is when the program was signalled for the current save. requests counts all signals.
-	signalled time.Time
-	requests  int
+	// signalledAt is when the program was signalled for the current save. signalCount counts all signals of the attempt.
+	signalledAt time.Time
+	signalCount int
 	// wroteAt is when a write was last recorded, in Unix milliseconds.
 	wroteAt int64
 	// summary caches the result of summarize.
@@ -47,7 +47,7 @@ func (n *Node) Scan(now time.Time, isOpen func(process.FileID) bool) (all Change
 	}
 	if pending && n.Busy(now, isOpen) == "" {
 		n.record(now.UnixMilli(), func(*Dir, string) bool { return true })
-	} else if n.hasRankMarker(finished) { // the marker's rank may write another before the other ranks are quiet
+	} else if n.hasRankMarker(finished) { // record a finished marker now, because its rank may write another before the other ranks pause
 		n.record(now.UnixMilli(), finished)
 	}
 	return all, nil
@@ -90,7 +90,7 @@ func (n *Node) Skip(frozen time.Duration) {
 
 // Begin starts a save. committed is the step of the attempt's newest checkpoint, or 0.
 func (n *Node) Begin(committed int) {
-	n.signalled = time.Time{}
+	n.signalledAt = time.Time{}
 	for _, d := range n.Dirs {
 		d.Begin(committed)
 	}
@@ -98,8 +98,8 @@ func (n *Node) Begin(committed int) {
 
 // Request records that the program is about to be signalled. workers returns the number of recipients that use a directory.
 func (n *Node) Request(now time.Time, workers func(*Dir) int) {
-	n.signalled = now
-	n.requests++
+	n.signalledAt = now
+	n.signalCount++
 	for _, d := range n.Dirs {
 		if count := workers(d); count > 0 {
 			d.Request(count)
@@ -127,7 +127,7 @@ type change struct {
 
 // modified returns when the content was written. That is before the change if an older file was renamed to a backup.
 func (c change) modified() int64 {
-	return c.End - millis(max(0, c.entry.changed-c.entry.modified))
+	return c.End - millis(max(0, c.entry.ctime-c.entry.modified))
 }
 
 // compareChanges orders the changes of one burst by their step, and then by time.
@@ -135,7 +135,7 @@ func compareChanges(a, b change) int {
 	return cmp.Or(
 		checkpoint.NaturalOrder(a.parsed.step, b.parsed.step),
 		cmp.Compare(a.End, b.End),
-		cmp.Compare(a.entry.changed, b.entry.changed),
+		cmp.Compare(a.entry.ctime, b.entry.ctime),
 		checkpoint.NaturalOrder(a.name, b.name),
 	)
 }
@@ -151,9 +151,9 @@ func (n *Node) record(now int64, finished func(*Dir, string) bool) {
 		compareContents(changes)
 	}
 	slices.SortFunc(changes, func(a, b change) int { return cmp.Compare(a.Begin, b.Begin) })
-	for len(changes) > 0 { // late scans find several bursts at once
+	for len(changes) > 0 { // a late scan can find several bursts
 		burst, count := firstBurst(changes, n.Settings.Settle.Milliseconds())
-		burst.Asked = n.requests > 0
+		burst.Asked = n.signalCount > 0
 		n.recordBurst(now, burst, changes[:count])
 		changes = changes[count:]
 	}
@@ -177,7 +177,7 @@ func (n *Node) recordBurst(now int64, burst saves.Write, changes []change) {
 		if rank := c.dir.markerRank(c.name); rank != "" {
 			c.dir.round.addMarker(s, c, rank, burst)
 		} else {
-			s.add(c.name, c.parsed, burst, n.requests, n.longPause())
+			s.add(c.name, c.parsed, burst, n.signalCount, n.longPause())
 			c.dir.round.addFile(c)
 		}
 		s.recordedAt = now
@@ -195,7 +195,7 @@ func (n *Node) recordBurst(now int64, burst saves.Write, changes []change) {
 func (d *Dir) recordDeletions(now int64) {
 	for kind, s := range d.series {
 		s.recordDeletion(d, now)
-		goneEarlier := s.deleted != "" && s.deletedAt < now
+		goneEarlier := s.deletedName != "" && s.deletedAt < now
 		if goneEarlier && kind != markerKind && len(d.series) > maxHistories {
 			delete(d.series, kind)
 		}
@@ -211,7 +211,7 @@ func (d *Dir) takeChanges(finished func(*Dir, string) bool) []change {
 		}
 		delete(d.unrecorded, name)
 		e := d.entries[name]
-		if e == nil || d.temporary(name) || d.optional(name) || name == d.background.state {
+		if e == nil || d.mayBeRenamed(name) || d.isOptional(name) || name == d.background.stateFile {
 			continue
 		}
 		if e.mode.IsDir() {

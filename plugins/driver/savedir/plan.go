@@ -18,7 +18,8 @@ func ParentName(rank int) string { return fmt.Sprintf("rank-%d", rank) }
 
 func pathOf(rank int, name string) string { return path.Join(ParentName(rank), Base, name) }
 
-// Member describes the ranks of one node. It has Ranks of the gang's World ranks, starting at First.
+// Member describes the ranks of one node. It has Ranks of the gang's World ranks, starting at First. Local saves
+// store it as JSON under its Go field names.
 type Member struct {
 	First, Ranks, World int
 	GPUs                int
@@ -60,7 +61,7 @@ type Plan struct {
 	// Warning describes a path that may not be restored as the program left it, or is empty.
 	Warning string
 
-	placements map[int][]placement // by directory, parents first
+	placements map[int][]placement // keyed by the directory's first rank; parents come before their children
 	// histories is nil if a different number of ranks saved the checkpoint.
 	histories map[int]history
 }
@@ -90,7 +91,7 @@ func (m Member) Plan(trees []checkpoint.Tree, savedAt time.Time) (Plan, error) {
 	}
 	for _, dir := range m.Dirs() {
 		content := view(dir)
-		p.Warning = cmp.Or(p.Warning, m.ambiguity(dir, content, trees))
+		p.Warning = cmp.Or(p.Warning, m.ambiguityWarning(dir, content, trees))
 		for _, f := range content {
 			placed := placement{File: f, origin: borrowed}
 			savedHere := m.DirOf(f.Rank%m.World) == dir
@@ -116,7 +117,7 @@ func (m Member) histories(trees []checkpoint.Tree, savedAt time.Time) map[int]hi
 		h := all[m.DirOf(rank)]
 		for _, f := range t.Files {
 			if !f.Old {
-				h.files++
+				h.newFiles++
 			}
 			if !f.Old && !numbered && !isTemporary(f.Path) && !isLog(f.Path) { // the checkpoint counts as the first save
 				h.series = append(h.series, checkpoint.History{Name: f.Path, Files: 1, Number: 1, Writes: once})

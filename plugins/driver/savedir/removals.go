@@ -14,7 +14,7 @@ func (d *Dir) dropDeleted(name string, remaining listing) {
 	e := d.entries[name]
 	delete(d.entries, name)
 	_, parentRemains := remaining[path.Dir(name)]
-	if (e.mode.IsDir() || e.born == 0) && (parentRemains || path.Dir(name) == ".") {
+	if (e.mode.IsDir() || e.createdBurst == 0) && (parentRemains || path.Dir(name) == ".") {
 		d.removed[name] = d.clock
 	}
 	if len(d.removed) > checkpoint.MaxEntries {
@@ -27,7 +27,7 @@ func (d *Dir) dropDeleted(name string, remaining listing) {
 // shards of old checkpoints would fill its disk. It must be called after a Scan.
 func (d *Dir) ApplyRemovals(removed checkpoint.Removals) {
 	for _, name := range slices.Backward(slices.Sorted(maps.Keys(d.entries))) { // children first
-		if removed.Covers(name, d.entries[name].seen) && d.Parent.Remove(path.Join(Base, name)) == nil {
+		if removed.Covers(name, d.entries[name].seenAt) && d.Parent.Remove(path.Join(Base, name)) == nil {
 			delete(d.entries, name)
 		}
 	}

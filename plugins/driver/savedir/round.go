@@ -11,27 +11,29 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// round tracks the ranks of a directory in which each rank writes its own marker. A round ends when all ranks have
-// written the same number of markers. A fast rank may have started its next save by then. The writer of a file is
-// unknown, so the only evidence of that is a file with more writes than the round has saves.
+// round tracks the ranks of a directory in which each rank writes its own marker.
 //
-// No count in markers exceeds saves, and ended <= saves. open implies ended < saves.
+// A round ends when all ranks have written the same number of markers. By then, a fast rank may have started its next
+// save, which would make the directory inconsistent. The keeper cannot tell which rank wrote a file. The only
+// evidence of such an overrun is therefore a file that has more writes than the round has saves.
+//
+// Invariants: no count in markers exceeds saves, and endedSaves <= saves. If open is true, endedSaves < saves.
 type round struct {
-	// markers counts the markers of each rank in this attempt. saves is the highest count, and ended is the value of
-	// saves after the last round.
-	markers      map[string]int
-	saves, ended int
+	// markers counts the markers that each rank has written in this attempt. saves is the highest of those counts,
+	// and endedSaves is the value that saves had when the last round ended.
+	markers           map[string]int
+	saves, endedSaves int
 	// versions holds the version of each rank's newest marker.
 	versions map[string]version
-	// steps holds the steps of recent saves. newStep is true if the latest step was not already among them, in which
-	// case it identifies the save.
+	// steps holds the steps of recent saves. newStep is true if the latest step was not already among them. That step
+	// then identifies the latest save.
 	steps   []string
 	newStep bool
-	// first is the rank that began the round, and open is true if it did so in an earlier burst.
-	first string
-	open  bool
-	// writes counts the writes of each path, keyed by the path without its labeled step. All writes before the round
-	// was open count as one.
+	// firstRank is the rank that began the round. open is true if it did so in an earlier burst.
+	firstRank string
+	open      bool
+	// writes counts the writes of each path. Its key is the path with any labeled step number, as in "step-20",
+	// replaced by 0. All writes before the round was open count as one.
 	writes map[string]pathWrites
 	// keys maps a file to its key in writes, to find its writes after its folder has been renamed.
 	keys map[process.FileID]string
@@ -51,10 +53,11 @@ type pathWrites struct {
 
 func (w pathWrites) deletedFrom(d *Dir) bool { return d.entries[path.Clean(w.name)] == nil }
 
+// folderMove describes the rename of a folder that holds markers.
 type folderMove struct {
 	from, to string
-	// ended is the change time of the folder's last marker if that marker's round had ended, and otherwise zero.
-	ended int64
+	// endedCtime is the change time of the folder's last marker if that marker's round had ended, and otherwise zero.
+	endedCtime int64
 }
 
 // addMarker counts a rank's marker, and adds it to the series unless the rank is behind.
@@ -69,18 +72,18 @@ func (r *round) addMarker(s *series, c change, rank string, w saves.Write) {
 	if step == "" && moved {
 		s.current[rank] = c.name
 		s.Name = c.name
-		s.deleted = ""
+		s.deletedName = ""
 		r.recordMove(old, c.name)
 		return
 	}
 	if step != "" {
-		step += pattern(path.Dir(c.name)) // distinguishes tmp-step-1 from step-1
+		step += maskNumbers(path.Dir(c.name)) // distinguishes tmp-step-1 from step-1
 	}
 	r.versions[rank] = c.entry.version
 	r.markers[rank]++
 	if r.markers[rank] > r.saves {
 		r.saves++
-		r.first = rank
+		r.firstRank = rank
 		r.newStep = step != "" && !slices.Contains(r.steps, step)
 		r.steps = appendBounded(r.steps, step, maxEarlier)
 		s.begin(w, c.parsed)
@@ -102,11 +105,11 @@ func (r *round) recordMove(from, to string) {
 		to = path.Dir(to)
 	}
 	r.moved = &folderMove{from: from, to: to}
-	if r.saves > r.ended {
+	if r.saves > r.endedSaves {
 		return
 	}
 	for _, v := range r.versions {
-		r.moved.ended = max(r.moved.ended, v.changed)
+		r.moved.endedCtime = max(r.moved.endedCtime, v.ctime)
 	}
 }
 
@@ -130,7 +133,7 @@ func (r *round) addFile(c change) {
 		}
 		delete(r.writes, oldKey)
 	}
-	key := stepNumber.ReplaceAllStringFunc(c.name, pattern)
+	key := stepNumber.ReplaceAllStringFunc(c.name, maskNumbers)
 	if r.open {
 		count += r.writes[key].count
 	}
@@ -148,7 +151,7 @@ func (r *round) followMove(d *Dir, m folderMove) {
 		old := path.Join(m.from, rest)
 		switch {
 		case !inside:
-		case m.ended > 0 && (w.version.mode.IsDir() || w.version.changed <= m.ended):
+		case m.endedCtime > 0 && (w.version.mode.IsDir() || w.version.ctime <= m.endedCtime):
 			delete(r.writes, key)
 		case r.open && !w.version.mode.IsDir() && d.entries[old] == nil:
 			w.count += r.writes[old].count
@@ -167,7 +170,7 @@ func (r *round) endBurst(d *Dir) {
 		maps.DeleteFunc(r.writes, func(_ string, w pathWrites) bool { return w.deletedFrom(d) })
 	}
 	markers := d.series[markerKind]
-	r.open = r.saves > r.ended
+	r.open = r.saves > r.endedSaves
 	if r.open && markers.Files >= max(d.ranks, len(r.markers)) {
 		r.end(d, markers)
 	}
@@ -177,19 +180,19 @@ func (r *round) endBurst(d *Dir) {
 func (r *round) end(d *Dir, markers *series) {
 	declared := d.markerStep(markers.Name)
 	ahead := make(map[string]pathWrites)
-	why := "" // the greatest message wins, so that the result does not depend on map order
+	why := "" // keep the lexically greatest message, so that the result does not depend on map order
 	for key, w := range r.writes {
 		step := parseName(w.name).step
-		ofLaterStep := pattern(step) == pattern(declared) && checkpoint.NaturalOrder(step, declared) > 0
+		ofLaterStep := maskNumbers(step) == maskNumbers(declared) && checkpoint.NaturalOrder(step, declared) > 0
 		ofFirst := r.namesFirstRank(w.name, declared)
 		switch {
 		case w.deletedFrom(d):
-			if (ofFirst || r.isFirstRanksShard(d, key)) && r.saves == r.ended+1 && w.modified > markers.previousEnd() {
+			if (ofFirst || r.isFirstRanksShard(d, key)) && r.saves == r.endedSaves+1 && w.modified > markers.previousEnd() {
 				why = max(why, shorten(w.name)+" was deleted before every rank had written its marker")
 			}
-		case w.count > r.saves-r.ended || ofLaterStep:
+		case w.count > r.saves-r.endedSaves || ofLaterStep:
 			why = max(why, shorten(w.name)+" was written again before every rank had written its marker")
-			if ofFirst { // any other file may belong to a slow rank, which would then seem ahead in every round
+			if ofFirst { // carry over only the first rank's files: a slow rank's file would seem ahead in every round
 				w.count = 1
 				ahead[key] = w
 			}
@@ -200,7 +203,7 @@ func (r *round) end(d *Dir, markers *series) {
 			why = shorten(name) + " and " + shorten(markers.Name) + " are markers of different steps"
 		}
 	}
-	r.ended = r.saves
+	r.endedSaves = r.saves
 	r.open = false
 	r.writes = ahead
 	r.keys = make(map[process.FileID]string)
@@ -210,21 +213,21 @@ func (r *round) end(d *Dir, markers *series) {
 // namesFirstRank reports whether a path, apart from its step, has the number of the first rank and of no other.
 func (r *round) namesFirstRank(name, step string) bool {
 	withoutStep := strings.Replace(stepNumber.ReplaceAllString(name, "/"), step, "", 1)
-	numbers := number.FindAllString(withoutStep, -1)
-	isOtherRank := func(n string) bool { return n != r.first && r.markers[n] > 0 }
-	return slices.Contains(numbers, r.first) && !slices.ContainsFunc(numbers, isOtherRank)
+	numbers := numberPattern.FindAllString(withoutStep, -1)
+	isOtherRank := func(n string) bool { return n != r.firstRank && r.markers[n] > 0 }
+	return slices.Contains(numbers, r.firstRank) && !slices.ContainsFunc(numbers, isOtherRank)
 }
 
-// isFirstRanksShard reports whether a path is a shard of the first rank. That is the case if the round has a written,
-// existing path that is the same except for another rank's number in place of the first rank's.
+// isFirstRanksShard reports whether a path is a shard of the round's first rank. It is if replacing that rank's
+// number with another rank's yields a path that was written in this round and still exists.
 func (r *round) isFirstRanksShard(d *Dir, key string) bool {
-	for _, at := range number.FindAllStringIndex(key, -1) {
-		if key[at[0]:at[1]] != r.first {
+	for _, at := range numberPattern.FindAllStringIndex(key, -1) {
+		if key[at[0]:at[1]] != r.firstRank {
 			continue
 		}
 		for rank := range r.markers {
 			w, written := r.writes[key[:at[0]]+rank+key[at[1]:]]
-			if written && rank != r.first && !w.deletedFrom(d) {
+			if written && rank != r.firstRank && !w.deletedFrom(d) {
 				return true
 			}
 		}

@@ -17,11 +17,11 @@ type pendingSave struct {
 // Seal ends the save of a step, and returns a tree with the entries of the last Scan. The tree lacks link targets and
 // new contents.
 func (d *Dir) Seal(step int) checkpoint.Tree {
-	written := d.written()
+	written := d.completedFiles()
 	if d.settings.KeepNewest {
 		d.markSuperseded(written)
 	}
-	d.pending = &pendingSave{step: step, burst: d.burst, history: history{files: len(written)}}
+	d.pending = &pendingSave{step: step, burst: d.burst, history: history{newFiles: len(written)}}
 	d.settled = true
 
 	tree := checkpoint.Tree{Merged: d.settings.Layout == gang.LayoutMerged, External: d.settings.SharedDir != ""}
@@ -50,7 +50,7 @@ func (d *Dir) describe(name string) checkpoint.File {
 	e := d.entries[name]
 	f := checkpoint.File{
 		Rank: d.Rank, Path: name, Content: e.content,
-		Seen: e.seen, Mode: e.mode, Modified: e.modified, Log: d.background.logs[name],
+		Seen: e.seenAt, Mode: e.mode, Modified: e.modified, Log: d.background.logs[name],
 	}
 	if e.mode.IsRegular() && e.links > 1 {
 		f.Inode = e.file.Inode
@@ -73,7 +73,7 @@ func (d *Dir) savedPaths() []string {
 	return slices.Sorted(maps.Keys(withParents(d.withLinkTargets(names, superseded))))
 }
 
-// optional reports whether a file is left out if it cannot be read consistently.
-func (d *Dir) optional(name string) bool {
-	return isLog(name) || d.background.logs[name] || d.background.replacesState(name) && name != d.background.state
+// isOptional reports whether a file may be left out of a snapshot if it cannot be read consistently.
+func (d *Dir) isOptional(name string) bool {
+	return isLog(name) || d.background.logs[name] || d.background.replacesState(name) && name != d.background.stateFile
 }

@@ -11,45 +11,49 @@ import (
 )
 
 const (
-	// maxBursts is how many files such as state-1 and state-2 may be written with short pauses before they count as
-	// successive saves.
+	// maxBursts is how many files such as state-1 and state-2 may be written with short pauses and still count as one
+	// save. Further files count as successive saves.
 	maxBursts = 8
 	// maxEarlier limits the names of earlier saves that a series keeps.
 	maxEarlier = 1024
-	// muchLonger is how many times longer than a pause within a save another pause must be to count as a pause between saves.
+	// muchLonger is a factor. A pause counts as one between saves if it is this many times longer than a pause within a save.
 	muchLonger = 8
 )
 
 // series numbers the saves of the files in one directory whose paths differ only in numbers.
 //
-// A save writes each slot (see fileName) at most once, so a repeated slot or another step starts the next save. An
-// unlabeled number, as in state-1 and state-2, may count either saves or shards. After a long pause, such a file is
-// guessed to start a new save. The guess is undone if a slot of the earlier save recurs.
+// A save writes each slot at most once. (A slot is a path without its step number. See fileName.) A repeated slot or
+// a different step therefore starts the next save.
 //
-// Writes has one period for each of the latest saves, so len(Writes) <= Number.
+// An unlabeled number, as in state-1 and state-2, may count either saves or shards. If such a file follows a long
+// pause, the series guesses that it starts a new save. It undoes the guess if a slot of the earlier save is written
+// again.
+//
+// Writes has one period for each of the latest saves, so len(Writes) <= Number. All times are in Unix milliseconds.
 type series struct {
 	checkpoint.History
-	last fileName
+	lastFile fileName
 	// current maps the slots of the latest save to their paths. It is nil until this attempt writes one.
 	current map[string]string
-	// expected is how many files the previous save had, and earlier holds their slots.
-	expected int
-	earlier  map[string]bool
-	// guessed counts the latest saves whose boundaries were only guessed from a pause. earlier covers all of them.
-	guessed int
+	// previousFiles is how many files the previous save had, and earlierSlots holds their slots.
+	previousFiles int
+	earlierSlots  map[string]bool
+	// guessedSaves counts the latest saves whose boundaries were only guessed from a pause. earlierSlots has the
+	// slots of all those saves.
+	guessedSaves int
 	// bursts counts the periods of writing in the latest save. burstFiles is the number of files in the last burst.
 	bursts, burstFiles int
-	// first is the slot that started the latest save. reordered is true if a different slot started the previous save.
-	first     string
+	// firstSlot is the slot that started the latest save. reordered is true if a different slot started the previous save.
+	firstSlot string
 	reordered bool
 	// pause is the longest pause within the latest save, and afterPause holds the slots that were written after it.
 	pause      saves.Write
 	afterPause map[string]string
-	// request is the number of signals before the series' latest write.
-	request int
-	// deleted is the name of a file of the latest save that is gone. goneAt is when a scan found that out, and
-	// deletedAt is when it was recorded.
-	deleted           string
+	// signalCount is the number of checkpoint signals that were sent before the series' latest write.
+	signalCount int
+	// deletedName is the name of a file of the latest save that no longer exists, or "". goneAt is when a scan
+	// noticed the deletion, and deletedAt is when the series recorded it.
+	deletedName       string
 	goneAt, deletedAt int64
 	// recordedAt is when the series' latest write was noticed, and modified is when that content was written.
 	recordedAt, modified int64
@@ -64,44 +68,45 @@ type series struct {
 
 // add records a written file. A file that is written again, or with another step, starts the next save. So does a
 // file with a new unlabeled number, if a signal or a long pause has preceded it.
-func (s *series) add(name string, n fileName, w saves.Write, request int, longPause int64) {
-	_, again := s.current[n.slot]
-	recurs := !again && s.guessed > 0 && s.earlier[n.slot]
+func (s *series) add(name string, file fileName, w saves.Write, signalCount int, longPause int64) {
+	_, rewritten := s.current[file.slot]
+	recurs := !rewritten && s.guessedSaves > 0 && s.earlierSlots[file.slot]
 	var gap int64
 	if s.current != nil {
 		gap = max(0, w.Begin-s.latest().End)
 	}
 	switch {
 	case recurs && gap*muchLonger < s.interval(): // the latest save has one more file than the previous one
-		s.guessed = 0
+		s.guessedSaves = 0
 		s.Stepwise = false
 	case recurs:
 		s.mergeGuessed()
-		s.begin(w, n)
-	case again && s.beganAtPause(n, gap, longPause):
-		s.splitAtPause(n)
-	case s.current == nil || again || n.step != s.last.step || s.respondsToNewSignal(n, request):
-		s.guessed = 0
-		s.begin(w, n)
+		s.begin(w, file)
+	case rewritten && s.beganAtPause(file, gap, longPause):
+		s.splitAtPause(file)
+	case s.current == nil || rewritten || file.step != s.lastFile.step || s.respondsToNewSignal(file, signalCount):
+		s.guessedSaves = 0
+		s.begin(w, file)
 	case gap == 0: // the file continues the burst
-	case s.succeeds(n, gap) && (s.Stepwise || s.deleted != "" || gap >= longPause || s.bursts >= maxBursts):
-		s.beginGuessed(w, n)
+	case s.mayStartNextSave(file, gap) && (s.Stepwise || s.deletedName != "" || gap >= longPause || s.bursts >= maxBursts):
+		s.beginGuessed(w, file)
 	default:
 		s.resume(w)
 	}
-	s.current[n.slot] = name
-	s.afterPause[n.slot] = name
+	s.current[file.slot] = name
+	s.afterPause[file.slot] = name
 	s.Name = name
-	s.last = n
+	s.lastFile = file
 	s.latest().End = max(w.End, s.latest().End)
 	s.Files++
 	s.burstFiles++
-	s.request = request
+	s.signalCount = signalCount
 }
 
-// beganAtPause reports whether a repeated slot belongs to a save that began after the latest save's longest pause.
-func (s *series) beganAtPause(n fileName, gap, longPause int64) bool {
-	if n.step != s.last.step || s.afterPause[n.slot] != "" {
+// beganAtPause is called for a slot that is written again. It reports whether the new write belongs to a save that
+// had already begun, after the longest pause in what seemed to be the latest save.
+func (s *series) beganAtPause(file fileName, gap, longPause int64) bool {
+	if file.step != s.lastFile.step || s.afterPause[file.slot] != "" {
 		return false
 	}
 	return (s.reordered || gap == 0) && s.pauseLength() >= max(longPause, gap*muchLonger)
@@ -109,19 +114,19 @@ func (s *series) beganAtPause(n fileName, gap, longPause int64) bool {
 
 // respondsToNewSignal reports whether a file with a new unlabeled number is the first write after a signal that
 // followed a complete save.
-func (s *series) respondsToNewSignal(n fileName, request int) bool {
-	complete := s.saved && s.Files >= s.expected
-	return request != s.request && complete && n.step == "" && n.stem != s.last.stem
+func (s *series) respondsToNewSignal(file fileName, signalCount int) bool {
+	complete := s.saved && s.Files >= s.previousFiles
+	return signalCount != s.signalCount && complete && file.step == "" && file.stem != s.lastFile.stem
 }
 
 // beginGuessed starts a save that only a pause separates from the previous one.
-func (s *series) beginGuessed(w saves.Write, n fileName) {
+func (s *series) beginGuessed(w saves.Write, file fileName) {
 	if s.bursts >= maxBursts {
 		s.Files = s.burstFiles
 	}
-	s.guessed++
+	s.guessedSaves++
 	s.Stepwise = true
-	s.begin(w, n)
+	s.begin(w, file)
 }
 
 // resume continues the latest save after a pause.
@@ -136,12 +141,12 @@ func (s *series) resume(w saves.Write) {
 
 func (s *series) pauseLength() int64 { return s.pause.End - s.pause.Begin }
 
-// lacks returns a message if the latest save has fewer files than the previous one, or "".
-func (s *series) lacks() string {
-	if s.Files >= s.expected {
+// describeMissing returns a message if the latest save has fewer files than the previous one, or "".
+func (s *series) describeMissing() string {
+	if s.Files >= s.previousFiles {
 		return ""
 	}
-	return fmt.Sprintf("only %d of %d files like %s have been written", s.Files, s.expected, shorten(s.Name))
+	return fmt.Sprintf("only %d of %d files like %s have been written", s.Files, s.previousFiles, shorten(s.Name))
 }
 
 // interval returns the time between the last two saves, or 0.
@@ -160,49 +165,50 @@ func (s *series) previousEnd() int64 {
 	return s.Writes[len(s.Writes)-2].End
 }
 
-// stalled reports whether the latest save has a long pause that the previous save did not have.
-func (s *series) stalled(longPause int64) bool {
+// isStalled reports whether the latest save has a long pause that the previous save did not have.
+func (s *series) isStalled(longPause int64) bool {
 	before := s.Writes[max(0, len(s.Writes)-2)]
 	return s.pauseLength() >= max(longPause, 2*(before.End-before.Begin))
 }
 
 // splitAtPause splits the latest save in two at its longest pause. That corrects the count when a save wrote only
 // some files, and the next save seemed to complete it.
-func (s *series) splitAtPause(n fileName) {
+func (s *series) splitAtPause(file fileName) {
 	files := s.afterPause
 	later := *s.latest()
 	later.Begin = s.pause.End
 	s.latest().End = s.pause.Begin
-	s.begin(later, n)
+	s.begin(later, file)
 	s.current = files
 	s.Files = len(files)
-	s.first = ""
+	s.firstSlot = ""
 }
 
 func (s *series) latest() *saves.Write { return &s.Writes[len(s.Writes)-1] }
 
-// succeeds reports whether a new name may belong to the next save, rather than being a file that the latest save still lacks.
-func (s *series) succeeds(n fileName, gap int64) bool {
-	if n.stem == s.last.stem || s.earlier[n.slot] {
+// mayStartNextSave reports whether a new name may belong to the next save, rather than being a file that the latest
+// save still lacks.
+func (s *series) mayStartNextSave(file fileName, gap int64) bool {
+	if file.stem == s.lastFile.stem || s.earlierSlots[file.slot] {
 		return false
 	}
-	if s.Files >= s.expected || s.deleted != "" || s.earlier[s.last.slot] {
+	if s.Files >= s.previousFiles || s.deletedName != "" || s.earlierSlots[s.lastFile.slot] {
 		return true
 	}
 	// The latest save has fewer files than the previous one. It has ended if this pause is comparable to the pause
 	// between saves.
 	betweenSaves := s.interval() > 0 && 2*gap > s.interval()
-	return betweenSaves && n.step == "" && s.oneNumberVaries(n.slot)
+	return betweenSaves && file.step == "" && s.oneNumberVaries(file.slot)
 }
 
 // oneNumberVaries reports whether a slot differs from the earlier slots in exactly one number, so that they cannot
 // contain both a step and a rank.
 func (s *series) oneNumberVaries(slot string) bool {
-	numbers := number.FindAllString(slot, -1)
+	numbers := numberPattern.FindAllString(slot, -1)
 	varying := make(map[int]bool)
-	for other := range s.earlier {
-		for i, n := range number.FindAllString(other, -1) {
-			if i >= len(numbers) || n != numbers[i] {
+	for other := range s.earlierSlots {
+		for i, file := range numberPattern.FindAllString(other, -1) {
+			if i >= len(numbers) || file != numbers[i] {
 				varying[i] = true
 			}
 		}
@@ -211,28 +217,28 @@ func (s *series) oneNumberVaries(slot string) bool {
 }
 
 // begin starts the next save, which has no files yet.
-func (s *series) begin(w saves.Write, n fileName) {
-	if s.guessed <= 1 || len(s.earlier) > maxEarlier {
-		s.earlier = make(map[string]bool)
-		s.guessed = min(s.guessed, 1)
+func (s *series) begin(w saves.Write, file fileName) {
+	if s.guessedSaves <= 1 || len(s.earlierSlots) > maxEarlier {
+		s.earlierSlots = make(map[string]bool)
+		s.guessedSaves = min(s.guessedSaves, 1)
 	}
 	for slot := range s.current {
-		s.earlier[slot] = true
+		s.earlierSlots[slot] = true
 	}
-	s.reordered = s.current != nil && s.first != n.slot
-	s.expected = s.Files
+	s.reordered = s.current != nil && s.firstSlot != file.slot
+	s.previousFiles = s.Files
 	s.wroteBefore = s.wroteAt
 
 	s.Number++
 	s.Writes = appendBounded(s.Writes, w, saves.MaxWrites)
-	s.first = n.slot
+	s.firstSlot = file.slot
 	s.current = make(map[string]string)
 	s.Files = 0
 	s.bursts = 1
 	s.burstFiles = 0
 	s.pause = saves.Write{}
 	s.afterPause = make(map[string]string)
-	s.deleted = ""
+	s.deletedName = ""
 }
 
 // appendBounded appends a value, and drops the oldest beyond a limit.
@@ -244,25 +250,25 @@ func appendBounded[T any](values []T, value T, limit int) []T {
 // mergeGuessed merges the guessed saves once a name recurs, which shows that their files were parts of one save.
 func (s *series) mergeGuessed() {
 	end := s.latest().End
-	s.Number -= s.guessed
-	s.Writes = s.Writes[:max(1, len(s.Writes)-s.guessed)]
-	for slot := range s.earlier {
+	s.Number -= s.guessedSaves
+	s.Writes = s.Writes[:max(1, len(s.Writes)-s.guessedSaves)]
+	for slot := range s.earlierSlots {
 		s.current[slot] = ""
 	}
 	s.latest().End = end
 	s.Files = len(s.current)
-	s.guessed = 0
+	s.guessedSaves = 0
 	s.Stepwise = false
 }
 
 // recordDeletion looks for a file of the latest save that no longer exists.
 func (s *series) recordDeletion(d *Dir, now int64) {
-	if s.deleted != "" {
+	if s.deletedName != "" {
 		return
 	}
 	for _, name := range append(slices.Sorted(maps.Values(s.current)), s.Name) {
 		if d.entries[strings.TrimSuffix(name, "/")] == nil {
-			s.deleted = name
+			s.deletedName = name
 			s.goneAt = d.changedAt.UnixMilli()
 			s.deletedAt = now
 			return

@@ -24,10 +24,10 @@ const (
 // Snapshot is the state of a directory at the end of a save. It holds the new files open,
 // so that the program may replace or delete them during the upload.
 type Snapshot struct {
-	dir   *Dir
-	tree  checkpoint.Tree
-	files []snapshotFile // by index in tree.Files
-	held  int
+	dir       *Dir
+	tree      checkpoint.Tree
+	files     []snapshotFile // indexed like tree.Files
+	openFiles int
 	// folders holds the folders that the save has written to, and kinds holds the patterns of all paths.
 	folders, kinds map[string]bool
 }
@@ -37,14 +37,14 @@ func (d *Dir) Snapshot(step int) (*Snapshot, error) {
 	if err := d.checkNotFull(); err != nil {
 		return nil, err
 	}
-	s := &Snapshot{dir: d, tree: d.Seal(step), folders: withParents(d.written()), kinds: make(map[string]bool)}
+	s := &Snapshot{dir: d, tree: d.Seal(step), folders: withParents(d.completedFiles()), kinds: make(map[string]bool)}
 	for name := range d.entries {
-		s.kinds[pattern(name)] = true
+		s.kinds[maskNumbers(name)] = true
 	}
 	sealed := s.tree.Files
 	s.tree.Files = nil
 	for _, f := range sealed {
-		if err := s.add(f); err != nil && !d.optional(f.Path) {
+		if err := s.add(f); err != nil && !d.isOptional(f.Path) {
 			s.Close()
 			return nil, err
 		}
@@ -54,14 +54,14 @@ func (d *Dir) Snapshot(step int) (*Snapshot, error) {
 
 func (s *Snapshot) add(f checkpoint.File) (err error) {
 	e := s.dir.entries[f.Path]
-	file := snapshotFile{version: e.version, name: f.Path, optional: s.dir.optional(f.Path), copyOf: e.copyOf}
+	file := snapshotFile{version: e.version, name: f.Path, optional: s.dir.isOptional(f.Path), copyOf: e.copyOf}
 	switch {
 	case f.Mode.IsDir():
 	case !f.Mode.IsRegular():
 		f.Target, _, err = s.dir.linkTarget(f.Path)
-	case f.SHA256 == "" && s.held < maxOpenFiles:
-		s.held++
-		err = file.openIn(s.dir, f.Path == s.dir.background.state)
+	case f.SHA256 == "" && s.openFiles < maxOpenFiles:
+		s.openFiles++
+		err = file.openIn(s.dir, f.Path == s.dir.background.stateFile)
 	}
 	if err != nil {
 		return err
@@ -94,7 +94,7 @@ func (s *Snapshot) Upload(ctx context.Context, pool *checkpoint.Pool) (checkpoin
 		return checkpoint.Tree{}, err
 	}
 	for i, f := range s.files {
-		if f.copyOf != "" && f.copyOf == s.tree.Files[i].SHA256 { // an unchanged copy would hide what the file's owner has saved since
+		if f.copyOf != "" && f.copyOf == s.tree.Files[i].SHA256 { // omit an unchanged copy, which would hide what the file's owner has saved since
 			s.tree.Touched = append(s.tree.Touched, s.tree.Files[i])
 			s.tree.Files[i].Path = ""
 		}
@@ -155,13 +155,13 @@ func isOmitted(f checkpoint.File) bool { return f.Path == "" }
 // checkLateFiles fails if a file of a new kind has appeared in one of the save's folders, which means that the save
 // had only paused.
 func (s *Snapshot) checkLateFiles() error {
-	now, err := list(s.dir.files, false)
+	current, err := list(s.dir.files, false)
 	if s.dir.settings.Marker != "" {
 		return err
 	}
-	for name, v := range now {
+	for name, v := range current {
 		isState := !v.mode.IsDir() && !isTemporary(name) && !isLog(name)
-		if isState && s.folders[path.Dir(name)] && !s.kinds[pattern(name)] {
+		if isState && s.folders[path.Dir(name)] && !s.kinds[maskNumbers(name)] {
 			return fmt.Errorf("%s %w", name, ErrChanged)
 		}
 	}
@@ -177,7 +177,7 @@ func (s *Snapshot) Close() {
 		if saved.SHA256 != "" && saved.Path != "" {
 			s.dir.latestContents[saved.Content] = true
 		}
-		if e != nil && e.seen == saved.Seen && e.sameContent(f.version) {
+		if e != nil && e.seenAt == saved.Seen && e.sameContent(f.version) {
 			e.content = saved.Content
 		}
 		if e != nil && saved.SHA256 != "" && saved.SHA256 != e.copyOf {

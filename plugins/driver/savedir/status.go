@@ -18,7 +18,7 @@ type Status struct {
 	// Waiting is the reason why the save is incomplete, regardless of what the other members report.
 	Waiting string
 	Written bool
-	// Idle is true if no save has begun or is due. Unanswered is true if no file has changed since the signal.
+	// Idle is true if no save has begun and none is expected. Unanswered is true if no file has changed since the signal.
 	Idle, Unanswered bool
 	// Evidence is a saves.Report in JSON.
 	Evidence string
@@ -44,6 +44,7 @@ type Query struct {
 func (n *Node) Status(q Query) Status {
 	s := Status{Idle: !q.Due, Unanswered: true}
 	layout := n.Settings.Layout
+	// Every directory must get a new file if the layout says so, or if any directory but the first has one.
 	allWrite := layout == gang.LayoutPerRank || layout == gang.LayoutAuto && slices.ContainsFunc(n.Dirs[1:], (*Dir).Written)
 	for _, d := range n.Dirs {
 		if d.Answered() {
@@ -52,8 +53,8 @@ func (n *Node) Status(q Query) Status {
 		if (q.Exited(d) || !q.Due) && !d.Written() {
 			d.WithdrawRequest() // the program may have saved on its own, or responded to a peer's signal before it got this member's
 		}
-		written := d.written()
-		changed := d.changedSince(d.baseline)
+		written := d.completedFiles()
+		changed := d.changedSince(d.baselineBurst)
 		if len(written) > 0 {
 			s.Written = true
 		}
@@ -83,14 +84,14 @@ func (n *Node) report(q Query, s Status) saves.Report {
 	if !s.SettledAt.IsZero() {
 		r.Changed = s.SettledAt.Add(-n.Settings.Settle).UnixMilli()
 	}
-	if !n.signalled.IsZero() {
-		r.Signalled = n.signalled.UnixMilli()
+	if !n.signalledAt.IsZero() {
+		r.Signalled = n.signalledAt.UnixMilli()
 		r.Answered = !s.Unanswered
 		r.Declined = !q.Due
 	}
 	for _, d := range n.Dirs {
-		changed := d.changedSince(d.baseline)
-		if i := slices.IndexFunc(changed, d.temporary); i >= 0 {
+		changed := d.changedSince(d.baselineBurst)
+		if i := slices.IndexFunc(changed, d.mayBeRenamed); i >= 0 {
 			r.Temporary = shorten(changed[i])
 		}
 		if d.series[markerKind] == nil || n.mayHaveMoreWorkers(d) {

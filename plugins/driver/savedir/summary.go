@@ -11,9 +11,9 @@ import (
 	"github.com/gangd/gangd/internal/gang/saves"
 )
 
-// backToBack divides the settle time. Two files that are written within 1/backToBack of it count as written without
-// any work in between.
-const backToBack = 10
+// backToBackDivisor defines when two files count as written back to back, without any work in between. The time
+// between them must be less than the settle time divided by this value.
+const backToBackDivisor = 10
 
 // summarize describes the series of all directories, the most recently written first. Series with
 // the same history are described once.
@@ -24,7 +24,7 @@ func (n *Node) summarize() []saves.Series {
 	var groups []saves.Series
 	index := make(map[string]int)
 	for _, d := range n.Dirs {
-		rewritten := n.rewritten(d)
+		rewritten := n.rewrittenSeries(d)
 		for _, kind := range d.reportedKinds() {
 			s := n.describe(d, kind, rewritten)
 			key := fmt.Sprint(s.Number, s.Writes, s.Role, s.Step, s.NewStep, s.Resized, s.Stalled, s.Passed, s.Constant, s.Lived, s.Lacks != "")
@@ -56,8 +56,9 @@ func (d *Dir) reportedKinds() []string {
 	return slices.Sorted(maps.Keys(d.series))
 }
 
-// rewritten returns the series that the newest save has written again, in the order in which the previous save wrote them.
-func (n *Node) rewritten(d *Dir) []*series {
+// rewrittenSeries returns the series that the newest save has written again, in the order in which the previous save
+// wrote them.
+func (n *Node) rewrittenSeries(d *Dir) []*series {
 	var newest int64
 	for _, s := range d.series {
 		newest = max(newest, s.Writes[len(s.Writes)-1].Begin)
@@ -72,10 +73,10 @@ func (n *Node) rewritten(d *Dir) []*series {
 	return all
 }
 
-// hasPassed reports whether the newest save has already written a file that, in the previous save, came after the
-// latest file of s.
+// hasPassed reports whether the newest save seems to have skipped s. That is the case if it has already written a
+// file that came after the latest file of s in the previous save.
 func (n *Node) hasPassed(s *series, rewritten []*series) bool {
-	from := s.wroteAt - n.Settings.Settle.Milliseconds()/backToBack
+	from := s.wroteAt - n.Settings.Settle.Milliseconds()/backToBackDivisor
 	i, _ := slices.BinarySearchFunc(rewritten, from, func(o *series, at int64) int { return cmp.Compare(o.wroteBefore, at) })
 	if s.wroteAt == 0 || i == len(rewritten) {
 		return false
@@ -86,31 +87,31 @@ func (n *Node) hasPassed(s *series, rewritten []*series) bool {
 
 func (n *Node) describe(d *Dir, kind string, rewritten []*series) saves.Series {
 	s := d.series[kind]
-	out := saves.Series{Rank: d.Rank, Name: shorten(s.Name), Number: s.Number, Writes: slices.Clone(s.Writes), Resized: s.Files > s.expected}
+	out := saves.Series{Rank: d.Rank, Name: shorten(s.Name), Number: s.Number, Writes: slices.Clone(s.Writes), Resized: s.Files > s.previousFiles}
 	switch {
 	case kind == markerKind:
 		out.Role = saves.Marker
-		out.Lacks = cmp.Or(s.lacks(), d.round.overrun, d.changeAfterMarker())
-		if d.marksEachRank() { // counted from the start of the attempt, whose nodes may have other ranks than before
+		out.Lacks = cmp.Or(s.describeMissing(), d.round.overrun, d.changeAfterMarker())
+		if d.marksEachRank() { // count from the start of the attempt, because a node may have different ranks than in the previous attempt
 			out.Number = d.round.saves
 			out.Step = shorten(d.markerStep(s.Name))
 			out.NewStep = d.round.newStep
 		}
 	case strings.HasSuffix(kind, "/"):
 		out.Role = saves.Folder
-	case s.deleted != "":
+	case s.deletedName != "":
 		out.Role = saves.Deleted
 		out.Passed = n.hasPassed(s, rewritten)
 		out.Lived = saves.Write{Begin: s.modified, End: s.goneAt}
-		// A file that exists only during a save is deleted sooner.
+		// The file was real state if it lasted this long. A file that exists only during a save is deleted sooner.
 		lasted := s.saved || 2*(s.deletedAt-n.wroteAt) > s.interval()
 		if lasted && s.Number > 1 && s.deletedAt > n.wroteAt {
-			out.Lacks = shorten(s.deleted) + " has been deleted, and nothing has replaced it"
+			out.Lacks = shorten(s.deletedName) + " has been deleted, and nothing has replaced it"
 		}
 	default:
-		out.Lacks = s.lacks()
+		out.Lacks = s.describeMissing()
 		out.Constant = s.constant
-		out.Stalled = s.stalled(n.longPause())
+		out.Stalled = s.isStalled(n.longPause())
 		out.Passed = n.hasPassed(s, rewritten)
 	}
 	return out

@@ -7,8 +7,9 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// Track starts to track the directory of a rank as Restore has left it. pooled is true if the plan's contents are in
-// this gang's pool, rather than in the pool of the gang that it resumes from.
+// Track starts to track the directory of a rank, in the state in which Restore has left it. pooled is true if the
+// plan's contents are in this gang's pool. It is false if they are in the pool of another gang, from which this one
+// resumes.
 func (m Member) Track(rank int, parent fs.FS, p Plan, pooled bool) (*Dir, error) {
 	files, err := list(parent, false)
 	if err != nil {
@@ -34,7 +35,7 @@ func (m Member) Track(rank int, parent fs.FS, p Plan, pooled bool) (*Dir, error)
 	}
 	// A path that is not in the plan is either the parent of a planned path, or on a shared file system.
 	for name, v := range files {
-		d.entries[name] = &entry{version: v, seen: 1, origin: inherited}
+		d.entries[name] = &entry{version: v, seenAt: 1, origin: inherited}
 		if v.mode.IsDir() {
 			d.entries[name].origin = borrowed
 		}
@@ -56,8 +57,8 @@ func (d *Dir) trackRestored(placed placement, pooled bool) error {
 		return nil
 	}
 	e.origin = placed.origin
-	e.seen = placed.Seen
-	d.clock = max(d.clock, e.seen)
+	e.seenAt = placed.Seen
+	d.clock = max(d.clock, e.seenAt)
 	if !e.savedHere() && !d.isMarker(placed.Path) {
 		e.copyOf = d.digests[placed.Path]
 	}

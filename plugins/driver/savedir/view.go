@@ -59,7 +59,7 @@ func privateFiles(files []checkpoint.File, world int, layout gang.CheckpointLayo
 	tallies := make(map[int]tally)
 	owners := make(map[string]map[int]bool)
 	for _, f := range files {
-		p := pattern(f.Path)
+		p := maskNumbers(f.Path)
 		if owners[p] == nil {
 			owners[p] = make(map[int]bool)
 		}
@@ -80,6 +80,6 @@ func privateFiles(files []checkpoint.File, world int, layout gang.CheckpointLayo
 	}
 	return func(f checkpoint.File) bool {
 		extension := path.Ext(f.Path)
-		return extension != dcpData && extension != dcpMetadata && (oneEach || len(owners[pattern(f.Path)]) == world)
+		return extension != dcpData && extension != dcpMetadata && (oneEach || len(owners[maskNumbers(f.Path)]) == world)
 	}
 }

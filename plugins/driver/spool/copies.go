@@ -23,8 +23,8 @@ import (
 // download. The blob store has them too, so they may be deleted at any time.
 
 const (
-	// copiesName is a directory in the spool, with a localsave.Set for each member and suffix.
-	copiesName = ".copies"
+	// copiesDir is a directory in the spool, with a localsave.Set for each member and suffix.
+	copiesDir = ".copies"
 	// savedSuffix marks a local save, and storedSuffix the files that the store already had when the attempt ended.
 	savedSuffix, storedSuffix = ".saved", ".stored"
 	// discardedPrefix marks a set that awaits its deletion, which can take long.
@@ -43,12 +43,12 @@ func keepStored(alloc allocdir.Dir, r run) error {
 	if !localsave.Exists(alloc.StoredFiles()) {
 		return nil
 	}
-	return addCopy(beside(alloc), setName(r, storedSuffix), func(to string) error { return alloc.MoveOut(alloc.StoredFiles(), to) })
+	return addCopy(spoolPath(alloc), setName(r, storedSuffix), func(to string) error { return alloc.MoveOut(alloc.StoredFiles(), to) })
 }
 
 // addCopy replaces the set of the given name. It calls move to put the new set in place.
 func addCopy(spool, name string, move func(to string) error) error {
-	path := filepath.Join(spool, copiesName, name)
+	path := filepath.Join(spool, copiesDir, name)
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
@@ -65,9 +65,9 @@ func discard(path string) {
 type Copies struct{ Alloc allocdir.Dir }
 
 // Take returns the files that the node has of a gang's checkpoints, for one member. It discards the copies among
-// them, so that no two programs get the same file. The attempt that restores them leaves new copies.
+// them, so that no two programs get the same file. The attempt that restores them leaves new copies when it ends.
 func (c Copies) Take(id gang.ID, member int) *localsave.Sources {
-	spool := beside(c.Alloc)
+	spool := spoolPath(c.Alloc)
 	lock, err := os.Open(spool)
 	if err != nil { // the spool does not exist before the first run
 		return new(localsave.Sources)
@@ -77,18 +77,18 @@ func (c Copies) Take(id gang.ID, member int) *localsave.Sources {
 		return new(localsave.Sources)
 	}
 
-	own := run{Gang: id, Member: member}
+	memberRun := run{Gang: id, Member: member}
 	var saves []string
 	entries, _ := os.ReadDir(spool)
 	for _, entry := range entries {
-		if _, name, _ := strings.Cut(entryName(entry.Name()), "-"); name == setName(own, savedSuffix) {
+		if _, name, _ := strings.Cut(entryName(entry.Name()), "-"); name == setName(memberRun, savedSuffix) {
 			saves = append(saves, filepath.Join(spool, entry.Name()))
 		}
 	}
 	// An upload may end at any moment, and its set then moves to the first of these paths.
-	copies := []string{filepath.Join(spool, copiesName, setName(own, savedSuffix)), filepath.Join(spool, copiesName, setName(own, storedSuffix))}
+	copies := []string{filepath.Join(spool, copiesDir, setName(memberRun, savedSuffix)), filepath.Join(spool, copiesDir, setName(memberRun, storedSuffix))}
 	if saves == nil && !slices.ContainsFunc(copies, localsave.Exists) {
-		copies = copiesOf(spool, id) // another member has run here
+		copies = copiesOf(spool, id) // this member has no copies, but another member of the gang may have run here
 	}
 	if saves == nil && copies == nil {
 		return new(localsave.Sources)
@@ -101,22 +101,22 @@ func (c Copies) Take(id gang.ID, member int) *localsave.Sources {
 }
 
 func copiesOf(spool string, id gang.ID) (dirs []string) {
-	entries, _ := os.ReadDir(filepath.Join(spool, copiesName)) // the directory does not exist before the first copy
+	entries, _ := os.ReadDir(filepath.Join(spool, copiesDir)) // the directory does not exist before the first copy
 	for _, entry := range entries {
 		if strings.HasPrefix(entry.Name(), string(id)+".") {
-			dirs = append(dirs, filepath.Join(spool, copiesName, entry.Name()))
+			dirs = append(dirs, filepath.Join(spool, copiesDir, entry.Name()))
 		}
 	}
 	return dirs
 }
 
 // Drop immediately deletes the copies of all gangs, to free disk space. Anything that it fails to delete is trimmed later.
-func (c Copies) Drop() { _ = allocdir.RemoveAll(beside(c.Alloc), copiesName) }
+func (c Copies) Drop() { _ = allocdir.RemoveAll(spoolPath(c.Alloc), copiesDir) }
 
 // DropCopies is like Copies.Drop, for the driver plugin.
 func DropCopies(stateDir string) {
 	if spool, err := os.Readlink(Dir(stateDir)); err == nil {
-		_ = allocdir.RemoveAll(spool, copiesName)
+		_ = allocdir.RemoveAll(spool, copiesDir)
 	}
 }
 
@@ -138,12 +138,12 @@ type copyTrimmer struct {
 
 type copyKey struct {
 	name string
-	// made is in Unix nanoseconds.
-	made int64
+	// modifiedAt is in Unix nanoseconds.
+	modifiedAt int64
 }
 
 func (t *copyTrimmer) trim(spool string, now time.Time) {
-	dir := filepath.Join(spool, copiesName)
+	dir := filepath.Join(spool, copiesDir)
 	entries, _ := os.ReadDir(dir) // the directory does not exist before the first copy
 	var copies []copyKey
 	for _, entry := range entries {
@@ -154,7 +154,7 @@ func (t *copyTrimmer) trim(spool string, now time.Time) {
 		}
 		copies = append(copies, copyKey{entry.Name(), info.ModTime().UnixNano()})
 	}
-	slices.SortFunc(copies, func(a, b copyKey) int { return cmp.Compare(a.made, b.made) })
+	slices.SortFunc(copies, func(a, b copyKey) int { return cmp.Compare(a.modifiedAt, b.modifiedAt) })
 
 	sizes := make(map[copyKey]int64)
 	for _, c := range copies {

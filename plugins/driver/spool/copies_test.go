@@ -42,7 +42,7 @@ func TestCopies_YieldToAgeAndToOtherUsersOfTheDisk(t *testing.T) {
 	}{{0, []string{"newer", "older"}}, {9 * mib, []string{"newer"}}, {11 * mib, nil}} {
 		must(t, os.WriteFile(filepath.Join(spool, "other"), make([]byte, c.used), 0o600))
 		trimmer.trim(spool, time.Now())
-		entries, err := os.ReadDir(filepath.Join(spool, copiesName))
+		entries, err := os.ReadDir(filepath.Join(spool, copiesDir))
 		must(t, err)
 		var got []string
 		for _, entry := range entries {

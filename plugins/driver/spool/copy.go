@@ -28,7 +28,7 @@ func copyFile(from *os.Root, name string, to *os.Root, newName string) error {
 		return err
 	}
 	_, err = io.Copy(target, source)
-	if err := errors.Join(err, target.Chown(owner(listed), -1), target.Close()); err != nil {
+	if err := errors.Join(err, target.Chown(ownerUID(listed), -1), target.Close()); err != nil {
 		return errors.Join(err, to.Remove(newName))
 	}
 	return nil

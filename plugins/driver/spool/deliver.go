@@ -26,15 +26,15 @@ import (
 const (
 	// flushDelay delays flushing a run to disk, so that files that are uploaded immediately need no flush.
 	flushDelay = time.Second
-	// announceDelay likewise delays announcing an upload in the blob store. It applies after a success, when the gang
-	// waits for the upload.
+	// announceDelay delays announcing an upload in the blob store, so that a quick upload needs no announcement. It
+	// applies after a success, when the gang waits for the upload.
 	announceDelay = 20 * time.Second
 )
 
 // deliver uploads a spooled run.
 func deliver(ctx context.Context, dir string, r run, store *blob.Store) error {
 	var outcome Outcome
-	if content, err := os.ReadFile(filepath.Join(dir, outcomeName)); err == nil && json.Unmarshal(content, &outcome) != nil {
+	if content, err := os.ReadFile(filepath.Join(dir, outcomeFile)); err == nil && json.Unmarshal(content, &outcome) != nil {
 		outcome = Outcome{} // a crash of the host has truncated the file
 	}
 	ref := delivery.Ref{Gang: r.Gang, Attempt: r.Attempt, Member: r.Member}
@@ -74,7 +74,7 @@ func deliver(ctx context.Context, dir string, r run, store *blob.Store) error {
 		for _, f := range outcome.Saved {
 			saved = append(saved, checkpoint.File{Path: f.Path, Modified: f.Modified, Content: checkpoint.Content{Bytes: f.Bytes}})
 		}
-		isSaved = isAmong(saved)
+		isSaved = savedFileMatcher(saved)
 	}
 
 	u := delivery.Upload{Ref: ref, Unflushed: unflushed}
@@ -124,8 +124,8 @@ func putFinal(ctx context.Context, store *blob.Store, ref delivery.Ref, plan che
 	})
 }
 
-// isAmong returns a predicate for the files and links that are in saved with the same version.
-func isAmong(saved []checkpoint.File) func(name string, entry fs.DirEntry) bool {
+// savedFileMatcher returns a predicate for the files and links that are in saved with the same version.
+func savedFileMatcher(saved []checkpoint.File) func(name string, entry fs.DirEntry) bool {
 	type version struct {
 		path     string
 		modified int64
@@ -177,7 +177,7 @@ func flush(ctx context.Context, path string, r run) {
 		return
 	}
 	// The entry may have been renamed or deleted meanwhile.
-	if marker, err := unix.Openat(int(dir.Fd()), flushedName, unix.O_CREAT|unix.O_WRONLY|unix.O_CLOEXEC, 0o600); err == nil {
+	if marker, err := unix.Openat(int(dir.Fd()), flushedFile, unix.O_CREAT|unix.O_WRONLY|unix.O_CLOEXEC, 0o600); err == nil {
 		_ = unix.Fsync(marker)
 		unix.Close(marker)
 	}
@@ -185,6 +185,6 @@ func flush(ctx context.Context, path string, r run) {
 
 // mayBeTruncated reports whether the host has restarted before the run's files were flushed.
 func (r run) mayBeTruncated(dir string) bool {
-	_, err := os.Lstat(filepath.Join(dir, flushedName))
+	_, err := os.Lstat(filepath.Join(dir, flushedFile))
 	return err != nil && r.BootID != "" && r.BootID != link.BootID()
 }

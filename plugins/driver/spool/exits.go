@@ -13,10 +13,10 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-// exitsName is a directory in the spool. It has a file for each GPU, with the exit of the last run whose first GPU it
-// was. That is enough, because a leader assigns a GPU to another run only once it has stored the exit of the previous
-// run.
-const exitsName = ".exits"
+// exitsDir is a directory in the spool. It has one file for each GPU, which holds the exit of the last run that had
+// this GPU as its first. One file is enough, because a leader assigns a GPU to another run only after it has stored
+// the previous run's exit.
+const exitsDir = ".exits"
 
 // RecordExit stores a run's exit until another run with the same first GPU has ended.
 func RecordExit(alloc allocdir.Dir, laneDir lane.Dir, gpus []string, exit *linkpb.RecordedExit) error {
@@ -27,11 +27,11 @@ func RecordExit(alloc allocdir.Dir, laneDir lane.Dir, gpus []string, exit *linkp
 	if err != nil {
 		return err
 	}
-	spool, err := open(alloc, laneDir)
+	spool, err := ensureSpool(alloc, laneDir)
 	if err != nil {
 		return err
 	}
-	path := filepath.Join(spool, exitsName, url.PathEscape(gpus[0]))
+	path := filepath.Join(spool, exitsDir, url.PathEscape(gpus[0]))
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
@@ -40,7 +40,7 @@ func RecordExit(alloc allocdir.Dir, laneDir lane.Dir, gpus []string, exit *linkp
 
 // Exits returns the recorded exits of the lanes that are not live.
 func Exits(stateDir string, live []string) []*linkpb.RecordedExit {
-	dir := filepath.Join(Dir(stateDir), exitsName)
+	dir := filepath.Join(Dir(stateDir), exitsDir)
 	files, _ := os.ReadDir(dir) // the directory does not exist before the first run
 	var exits []*linkpb.RecordedExit
 	for _, file := range files {

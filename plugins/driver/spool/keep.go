@@ -45,7 +45,7 @@ type Outcome struct {
 // Kept reports what the node has to upload for a run.
 type Kept struct{ Files, FinalPart bool }
 
-// KeepUnfinished is Keep for a run that has not succeeded.
+// KeepUnfinished calls ResolveLinks and Keep for a run that has not succeeded.
 func KeepUnfinished(alloc allocdir.Dir, laneDir lane.Dir, restarts bool) (Kept, error) {
 	linksErr := ResolveLinks(alloc)
 	kept, err := Keep(alloc, laneDir, Outcome{Restarts: restarts})
@@ -63,10 +63,10 @@ func Keep(alloc allocdir.Dir, laneDir lane.Dir, outcome Outcome) (Kept, error) {
 		return Kept{}, err
 	}
 
-	_ = os.Remove(filepath.Join(current, reserveName)) // an earlier call may have done so
+	_ = os.Remove(filepath.Join(current, reserveFile)) // an earlier call may have done so
 	outcome.Restarts = !outcome.Succeeded && (outcome.Restarts || r.Retried)
 	if outcome.Succeeded {
-		for _, dir := range copiesOf(beside(alloc), r.Gang) {
+		for _, dir := range copiesOf(spoolPath(alloc), r.Gang) {
 			discard(dir)
 		}
 	} else {
@@ -86,7 +86,7 @@ func keepFiles(alloc allocdir.Dir, laneDir lane.Dir, r run, outcome Outcome) (Ke
 		to := filepath.Join(current, strconv.Itoa(i))
 		switch _, err := os.Lstat(to); {
 		case !d.Delivered() || isCheckpoint && outcome.DiscardCheckpoint:
-		case isCheckpoint && outcome.Final != nil || !unchanged(d):
+		case isCheckpoint && outcome.Final != nil || !hasNoOutput(d):
 			if err := move(d, to); err != nil {
 				outcome.recordUnmoved(d, err)
 			}
@@ -100,12 +100,12 @@ func keepFiles(alloc allocdir.Dir, laneDir lane.Dir, r run, outcome Outcome) (Ke
 	}
 
 	// Without the outcome, as on a full disk, the checkpoint directories are stored like output.
-	outcomePath := filepath.Join(current, outcomeName)
+	outcomePath := filepath.Join(current, outcomeFile)
 	if os.WriteFile(outcomePath, gang.Encode(outcome), 0o600) != nil {
 		outcome.Final = nil
 		_ = os.Remove(outcomePath) // the uploader ignores a truncated outcome
 	}
-	spool, err := open(alloc, laneDir)
+	spool, err := ensureSpool(alloc, laneDir)
 	if err := errors.Join(err, alloc.MoveOut(current, entryPath(spool, laneDir))); err != nil {
 		return Kept{}, err
 	}
@@ -120,8 +120,8 @@ func (o *Outcome) recordUnmoved(d taskdir.OutputDir, err error) {
 	}
 }
 
-// unchanged reports whether a directory is known to have no output.
-func unchanged(d taskdir.OutputDir) bool {
+// hasNoOutput reports whether a directory is known to have no output.
+func hasNoOutput(d taskdir.OutputDir) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), scanTimeout)
 	defer cancel()
 	files := taskdir.ListOutput(ctx, []taskdir.OutputDir{d}, nil)
@@ -133,11 +133,11 @@ func move(d taskdir.OutputDir, to string) error {
 	if d.Kind == taskdir.KindLane || d.Name == "." {
 		return moveAdditions(d, to)
 	}
-	return unlessDeleted(moveEntry(d, ".", to))
+	return ignoreDeleted(moveEntry(d, ".", to))
 }
 
-// unlessDeleted drops the error about an entry that the program has deleted.
-func unlessDeleted(err error) error {
+// ignoreDeleted returns nil if err only means that the program has deleted the entry.
+func ignoreDeleted(err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -148,7 +148,7 @@ func unlessDeleted(err error) error {
 func moveAdditions(d taskdir.OutputDir, to string) error {
 	root, err := taskdir.Open(d.Base, d.Name)
 	if err != nil {
-		return unlessDeleted(err)
+		return ignoreDeleted(err)
 	}
 	defer root.Close()
 
@@ -164,14 +164,14 @@ func moveAdditions(d taskdir.OutputDir, to string) error {
 			errs = append(errs, err)
 			return false, nil
 		}
-		errs = append(errs, unlessDeleted(moveEntry(d, name, filepath.Join(to, name))))
+		errs = append(errs, ignoreDeleted(moveEntry(d, name, filepath.Join(to, name))))
 		return false, nil
 	})
-	return errors.Join(append(errs, unlessDeleted(err))...)
+	return errors.Join(append(errs, ignoreDeleted(err))...)
 }
 
-// makeParents creates the directories above base/name. They are public, because a baseline omits root's
-// other directories. The spool around them is private.
+// makeParents creates the directories above base/name. They are accessible to all users, because the upload omits any
+// directory that is private to root. That is safe, because the spool around them is private.
 func makeParents(base, name string) error {
 	if err := os.MkdirAll(filepath.Join(base, filepath.Dir(name)), 0o700); err != nil {
 		return err
@@ -192,13 +192,13 @@ func moveEntry(d taskdir.OutputDir, name, to string) error {
 		return err
 	}
 	defer parent.Close()
-	at := int(parent.Fd())
+	parentFD := int(parent.Fd())
 	base := filepath.Base(name)
-	err = unix.Renameat(at, base, unix.AT_FDCWD, to)
+	err = unix.Renameat(parentFD, base, unix.AT_FDCWD, to)
 	if errors.Is(err, unix.EACCES) && os.Geteuid() != 0 { // only root can move a read-only directory, or move an entry out of one
 		_ = parent.Chmod(0o700)
-		_ = unix.Fchmodat(at, base, 0o700, 0)
-		err = unix.Renameat(at, base, unix.AT_FDCWD, to)
+		_ = unix.Fchmodat(parentFD, base, 0o700, 0)
+		err = unix.Renameat(parentFD, base, unix.AT_FDCWD, to)
 	}
 	return os.NewSyscallError("move "+name, err)
 }

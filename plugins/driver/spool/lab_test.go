@@ -77,13 +77,13 @@ func (l *lab) keep() Kept {
 
 // uploadNew performs one round of Serve, whose watcher would stop synctest's clock.
 func (l *lab) uploadNew() {
-	for _, name := range l.uploader.scan(l.Context(), beside(l.alloc)) {
-		l.uploader.uploadNew(l.Context(), filepath.Join(beside(l.alloc), name))
+	for _, name := range l.uploader.scan(l.Context(), spoolPath(l.alloc)) {
+		l.uploader.uploadNew(l.Context(), filepath.Join(spoolPath(l.alloc), name))
 	}
 }
 
 func (l *lab) entries() []string {
-	entries, err := filepath.Glob(beside(l.alloc) + "/[0-9]*")
+	entries, err := filepath.Glob(spoolPath(l.alloc) + "/[0-9]*")
 	must(l.T, err)
 	return entries
 }

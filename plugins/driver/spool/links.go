@@ -38,7 +38,7 @@ func ResolveLinks(alloc allocdir.Dir) error {
 		}
 	}
 	var errs []error
-	var links []place
+	var links []location
 	for _, d := range dirs {
 		if d.Kind == taskdir.KindCheckpoint {
 			errs = append(errs, d.removeWithheld())
@@ -47,7 +47,7 @@ func ResolveLinks(alloc allocdir.Dir) error {
 			links = append(links, d.links()...)
 		}
 	}
-	var shortcuts []place
+	var shortcuts []location
 	for _, link := range links {
 		if dirs.isShortcut(link) {
 			shortcuts = append(shortcuts, link)
@@ -84,25 +84,25 @@ func (d *openDir) removeWithheld() error {
 // laneDirs are all the directories that a link may lead to.
 type laneDirs []*openDir
 
-// place is an entry in one of the laneDirs.
-type place struct {
+// location is an entry in one of the laneDirs.
+type location struct {
 	dir  *openDir
 	name string
 }
 
-func (p place) path() string { return filepath.Join(p.dir.Base, p.dir.Name, p.name) }
+func (p location) path() string { return filepath.Join(p.dir.Base, p.dir.Name, p.name) }
 
-func (p place) child(name string) place { return place{p.dir, filepath.Join(p.name, name)} }
+func (p location) child(name string) location { return location{p.dir, filepath.Join(p.name, name)} }
 
-func (d *openDir) links() []place {
-	var links []place
+func (d *openDir) links() []location {
+	var links []location
 	// The upload reports a directory that cannot be read.
 	_ = dirtar.Walk(d.root, func(name string, entry fs.DirEntry) (bool, error) {
 		if entry.Type().IsRegular() || d.Baseline.Omits(d.root, name) {
 			return false, nil
 		}
 		if entry.Type() == fs.ModeSymlink {
-			links = append(links, place{d, name})
+			links = append(links, location{d, name})
 		}
 		return true, nil
 	})
@@ -110,15 +110,15 @@ func (d *openDir) links() []place {
 }
 
 // isShortcut reports whether a link leads to the top of another delivered directory, which has no name in the merged output.
-func (dirs laneDirs) isShortcut(link place) bool {
+func (dirs laneDirs) isShortcut(link location) bool {
 	target, _, found := dirs.follow(link)
 	return found && target.name == "." && target.dir != link.dir && target.dir.Delivered()
 }
 
 // resolve replaces a link with its target. It leaves the link unchanged if it cannot or need not be followed. The
 // upload then keeps or reports the link.
-func (dirs laneDirs) resolve(link place) error {
-	target, left, found := dirs.follow(link)
+func (dirs laneDirs) resolve(link location) error {
+	target, leavesDir, found := dirs.follow(link)
 	if !found {
 		return nil
 	}
@@ -128,53 +128,53 @@ func (dirs laneDirs) resolve(link place) error {
 		return nil
 	}
 	cached := target.dir.Kind == taskdir.KindScratch || target.dir.Baseline.InCache(target.dir.root, target.name)
-	staysValid := !left && !cached && !target.dir.Baseline.Omits(target.dir.root, target.name)
+	staysValid := !leavesDir && !cached && !target.dir.Baseline.Omits(target.dir.root, target.name)
 	isParent := strings.HasPrefix(link.path(), target.path()+"/")
 	isWritten := target.dir.Delivered() && !target.dir.Baseline.Has(target.name)
 	if staysValid || isParent || info.IsDir() && !cached && !isWritten {
 		return nil
 	}
-	return dirs.replaceLink(link, target, owner(linkInfo))
+	return dirs.replaceLink(link, target, ownerUID(linkInfo))
 }
 
-// follow returns the target of a link, and whether the path to it leaves the link's directory.
-func (dirs laneDirs) follow(link place) (at place, left, found bool) {
-	at = link
+// follow returns the target of a symbolic link. leavesDir is true if the path to the target leaves the link's directory.
+func (dirs laneDirs) follow(link location) (current location, leavesDir, found bool) {
+	current = link
 	for range maxHops {
-		first, rest, isLink := firstLink(at)
+		first, rest, isLink := firstLink(current)
 		if !isLink {
-			return at, left, true
+			return current, leavesDir, true
 		}
-		target, err := at.dir.root.Readlink(first)
+		target, err := current.dir.root.Readlink(first)
 		if err != nil {
 			break
 		}
-		parent := place{at.dir, filepath.Dir(first)}
-		at, found = dirs.locateFrom(parent, filepath.Join(target, rest), link.dir)
+		parent := location{current.dir, filepath.Dir(first)}
+		current, found = dirs.locateFrom(parent, filepath.Join(target, rest), link.dir)
 		if !found {
 			break
 		}
-		left = left || at.dir != link.dir
+		leavesDir = leavesDir || current.dir != link.dir
 	}
-	return place{}, false, false
+	return location{}, false, false
 }
 
 // locateFrom finds the target of a link in parent. A relative target may be relative to any path at which the program
 // saw parent.
-func (dirs laneDirs) locateFrom(parent place, target string, own *openDir) (place, bool) {
+func (dirs laneDirs) locateFrom(parent location, target string, linkDir *openDir) (location, bool) {
 	if filepath.IsAbs(target) {
-		return dirs.locate(target, own)
+		return dirs.locate(target, linkDir)
 	}
 	for _, top := range parent.dir.Paths {
-		if at, found := dirs.locate(filepath.Join(top, parent.name, target), own); found {
-			return at, true
+		if current, found := dirs.locate(filepath.Join(top, parent.name, target), linkDir); found {
+			return current, true
 		}
 	}
-	return place{}, false
+	return location{}, false
 }
 
 // firstLink splits a name at its first element that is a link.
-func firstLink(p place) (link, rest string, found bool) {
+func firstLink(p location) (link, rest string, found bool) {
 	elements := strings.Split(p.name, "/")
 	for i := range elements {
 		link = filepath.Join(elements[:i+1]...)
@@ -187,16 +187,16 @@ func firstLink(p place) (link, rest string, found bool) {
 
 // locate finds an absolute path in the innermost directory that contains it and does not exclude it. Different ranks
 // see different directories at the same path, so the link's own directory takes precedence.
-func (dirs laneDirs) locate(path string, own *openDir) (best place, found bool) {
+func (dirs laneDirs) locate(path string, linkDir *openDir) (best location, found bool) {
 	longest := 0
-	for _, d := range append(laneDirs{own}, dirs...) {
+	for _, d := range append(laneDirs{linkDir}, dirs...) {
 		for _, top := range d.Paths {
 			name, err := filepath.Rel(top, path)
 			if err != nil || !filepath.IsLocal(name) || len(top) <= longest || d.Baseline.Excludes(name) {
 				continue
 			}
 			if _, err := d.root.Lstat(name); !errors.Is(err, fs.ErrNotExist) { // any other error means that the path leads through a link
-				best = place{d, name}
+				best = location{d, name}
 				longest = len(top)
 			}
 		}
@@ -205,8 +205,8 @@ func (dirs laneDirs) locate(path string, own *openDir) (best place, found bool) 
 }
 
 // replaceLink puts hard links to the target's files in the link's place.
-func (dirs laneDirs) replaceLink(link, target place, linkOwner int) error {
-	staged := place{link.dir, filepath.Join(filepath.Dir(link.name), ".gangd-"+rand.Text())}
+func (dirs laneDirs) replaceLink(link, target location, linkOwner int) error {
+	staged := location{link.dir, filepath.Join(filepath.Dir(link.name), ".gangd-"+rand.Text())}
 	linked, err := dirs.hardLink(target, staged, linkOwner)
 	if err == nil && linked {
 		err = link.dir.root.Remove(link.name)
@@ -220,9 +220,9 @@ func (dirs laneDirs) replaceLink(link, target place, linkOwner int) error {
 // hardLink links a file, or the entries of a directory. It skips root's files unless the symbolic link belonged to
 // root, because the ranks may be unable to read them. It also skips files on other file systems, such as volumes and
 // secrets.
-func (dirs laneDirs) hardLink(from, to place, linkOwner int) (linked bool, err error) {
+func (dirs laneDirs) hardLink(from, to location, linkOwner int) (linked bool, err error) {
 	info, err := from.dir.root.Lstat(from.name)
-	if err != nil || owner(info) == 0 && linkOwner != 0 || from.dir.Baseline.Excludes(from.name) {
+	if err != nil || ownerUID(info) == 0 && linkOwner != 0 || from.dir.Baseline.Excludes(from.name) {
 		return false, err
 	}
 	if to.dir.Baseline.Withholds(info) {
@@ -259,7 +259,7 @@ func (dirs laneDirs) hardLink(from, to place, linkOwner int) (linked bool, err e
 	return err == nil, err
 }
 
-func (dirs laneDirs) hardLinkDir(from, to place, linkOwner int) error {
+func (dirs laneDirs) hardLinkDir(from, to location, linkOwner int) error {
 	entries, err := dirtar.ReadDir(from.dir.root, from.name)
 	if err != nil {
 		return err
@@ -280,7 +280,7 @@ func (dirs laneDirs) hardLinkDir(from, to place, linkOwner int) error {
 }
 
 // fileBehind returns the regular file to which a link leads, as in a snapshot of Hugging Face's cache, and otherwise p.
-func (dirs laneDirs) fileBehind(p place) place {
+func (dirs laneDirs) fileBehind(p location) location {
 	target, _, found := dirs.follow(p)
 	if !found {
 		return p
@@ -291,4 +291,4 @@ func (dirs laneDirs) fileBehind(p place) place {
 	return target
 }
 
-func owner(info fs.FileInfo) int { return int(info.Sys().(*syscall.Stat_t).Uid) }
+func ownerUID(info fs.FileInfo) int { return int(info.Sys().(*syscall.Stat_t).Uid) }

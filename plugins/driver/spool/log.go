@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	// logName is the file that describes a spooled log.
-	logName = "log.json"
+	// logFile is the file that describes a spooled log.
+	logFile = "log.json"
 	// logDirPrefix is the prefix of a log's directory name while the directory is in the allocation.
 	logDirPrefix = "log-"
 )
@@ -50,7 +50,7 @@ func (l *Log) Register(alloc allocdir.Dir) error {
 	if err := os.MkdirAll(l.Dir, 0o700); err != nil {
 		return err
 	}
-	return os.WriteFile(filepath.Join(l.Dir, logName), gang.Encode(l), 0o600)
+	return os.WriteFile(filepath.Join(l.Dir, logFile), gang.Encode(l), 0o600)
 }
 
 // KeepLog hands a log over to the driver plugin, so that a slow or hung store does not delay its lane.
@@ -82,7 +82,7 @@ func KeepAbandonedLogs(alloc allocdir.Dir, laneDir lane.Dir) error {
 }
 
 func moveLog(alloc allocdir.Dir, laneDir lane.Dir, dir string) error {
-	spool, err := open(alloc, laneDir)
+	spool, err := ensureSpool(alloc, laneDir)
 	if err != nil {
 		return err
 	}

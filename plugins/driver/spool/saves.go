@@ -19,8 +19,9 @@ import (
 	"github.com/gangd/gangd/plugins/driver/localsave"
 )
 
-// A local save is a separate entry in the spool: a localsave.Set with the description of its run. After the upload,
-// the set becomes one of the node's copies.
+// A local save is a checkpoint that a lane has left on its node for a later upload. It is a separate entry in the
+// spool, which consists of a localsave.Set and the description of its run. After the upload, the set becomes one of
+// the node's copies.
 
 var (
 	errUnflushed  = errors.New("its node restarted before the files were on its disk")
@@ -37,12 +38,12 @@ func keepSave(alloc allocdir.Dir, laneDir lane.Dir, r run) ([]localsave.File, er
 	if err != nil {
 		return nil, err
 	}
-	err = os.Link(filepath.Join(alloc.CurrentRun(), runName), filepath.Join(dir, runName)) // needs no space
+	err = os.Link(filepath.Join(alloc.CurrentRun(), runFile), filepath.Join(dir, runFile)) // needs no space
 	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return nil, err
 	}
 	name := fmt.Sprintf("%d-%s", time.Now().UnixNano(), setName(r, savedSuffix))
-	spool, err := open(alloc, laneDir)
+	spool, err := ensureSpool(alloc, laneDir)
 	if err := errors.Join(err, alloc.MoveOut(dir, filepath.Join(spool, name))); err != nil {
 		return nil, err
 	}

@@ -28,17 +28,18 @@ const (
 	// spoolName is the spool's directory. It is next to the allocations, so it is on their file system, but Nomad's
 	// garbage collection does not touch it.
 	spoolName = ".gangd-partial-output"
-	// linkName is a symbolic link in state_dir, by which a restarted driver plugin finds the spool.
-	linkName = "partial-output"
-	// runName is the file that describes a run. Its output directories are beside it, named by their index.
-	runName = "run.json"
-	// outcomeName is the file with a run's Outcome. flushedName exists once the run's files are flushed to disk.
-	outcomeName, flushedName = "outcome", "flushed"
-	// reserveName is a file that reserves disk space during a run, for the directories and the outcome that Keep creates.
-	reserveName  = "reserve"
+	// symlinkName is a symbolic link in state_dir, by which a restarted driver plugin finds the spool.
+	symlinkName = "partial-output"
+	// runFile is the file that describes a run. The run's output directories are beside it, named by their index.
+	runFile = "run.json"
+	// outcomeFile holds a run's Outcome. flushedFile exists once the run's files are flushed to disk.
+	outcomeFile, flushedFile = "outcome", "flushed"
+	// reserveFile reserves disk space during a run, for the directories and the outcome that Keep creates.
+	reserveFile  = "reserve"
 	reserveBytes = 256 << 10
 )
 
+// run describes a run whose files are spooled. It is stored in runFile.
 type run struct {
 	Gang    gang.ID             `json:"gang"`
 	Attempt int                 `json:"attempt"`
@@ -52,7 +53,7 @@ type run struct {
 }
 
 func readRun(dir string) (r run, err error) {
-	content, err := os.ReadFile(filepath.Join(dir, runName))
+	content, err := os.ReadFile(filepath.Join(dir, runFile))
 	if err == nil {
 		err = json.Unmarshal(content, &r)
 	}
@@ -68,17 +69,17 @@ func Register(alloc allocdir.Dir, laneDir lane.Dir, r *linkpb.Run, dirs []taskdi
 		Gang: gang.ID(r.GetGang()), Attempt: int(r.GetAttempt()), Member: int(r.GetMember()), BlobURL: r.GetBlobUrl(),
 		Dirs: dirs, BootID: link.BootID(), Retried: r.GetResumes() && !r.GetCheckpointsArePartialOutput(),
 	})
-	_, err := open(alloc, laneDir)
+	_, err := ensureSpool(alloc, laneDir)
 	if err := cmp.Or(err, os.MkdirAll(alloc.CurrentRun(), 0o700)); err != nil {
 		return err
 	}
 	defer reserveSpace(alloc.CurrentRun())
-	return os.WriteFile(filepath.Join(alloc.CurrentRun(), runName), content, 0o600)
+	return os.WriteFile(filepath.Join(alloc.CurrentRun(), runFile), content, 0o600)
 }
 
 // reserveSpace creates the reserve file. It does nothing if the file system is short of space, or cannot reserve any.
 func reserveSpace(dir string) {
-	if f, err := os.Create(filepath.Join(dir, reserveName)); err == nil {
+	if f, err := os.Create(filepath.Join(dir, reserveFile)); err == nil {
 		_ = unix.Fallocate(int(f.Fd()), 0, 0, reserveBytes)
 		f.Close()
 	}
@@ -93,15 +94,18 @@ func Unregister(alloc allocdir.Dir) error {
 }
 
 // Dir returns the path of a symbolic link to the spool. The link does not exist before the first run.
-func Dir(stateDir string) string { return filepath.Join(stateDir, linkName) }
+func Dir(stateDir string) string { return filepath.Join(stateDir, symlinkName) }
 
-// open creates the spool and the link to it, and returns its path.
-func open(alloc allocdir.Dir, laneDir lane.Dir) (string, error) {
-	spool := beside(alloc)
+// ensureSpool creates the spool and the symbolic link to it, and returns the spool's path.
+func ensureSpool(alloc allocdir.Dir, laneDir lane.Dir) (string, error) {
+	spool := spoolPath(alloc)
 	return spool, cmp.Or(os.MkdirAll(spool, 0o700), makeLink(filepath.Dir(string(laneDir)), spool))
 }
 
-func beside(alloc allocdir.Dir) string { return filepath.Join(filepath.Dir(string(alloc)), spoolName) }
+// spoolPath returns the spool that is next to an allocation directory.
+func spoolPath(alloc allocdir.Dir) string {
+	return filepath.Join(filepath.Dir(string(alloc)), spoolName)
+}
 
 func makeLink(from, spool string) error {
 	if target, _ := os.Readlink(Dir(from)); target == spool {
@@ -113,7 +117,7 @@ func makeLink(from, spool string) error {
 
 // RecordLocation records the location of the spool in a directory that, unlike state_dir, survives a reboot.
 func RecordLocation(durableDir string, alloc allocdir.Dir) error {
-	return makeLink(durableDir, beside(alloc))
+	return makeLink(durableDir, spoolPath(alloc))
 }
 
 // AllocDir returns Nomad's alloc_dir as RecordLocation has recorded it, or "".

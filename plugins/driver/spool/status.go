@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Deferred returns the directories whose upload has failed, the oldest first.
+// FailedDirs returns the spool's entries whose upload has failed and will be retried, the oldest first.
 func Deferred(stateDir string) (dirs []string) {
 	spool, _ := os.Readlink(Dir(stateDir))
 	entries, _ := os.ReadDir(spool) // the spool does not exist before the first run
@@ -25,28 +25,31 @@ func Deferred(stateDir string) (dirs []string) {
 	return dirs
 }
 
-// Pending reports whether any run awaits its first upload.
+// HasPendingUploads reports whether any entry is waiting for its first upload, or is in the middle of it. Runs and
+// logs both count, and each has a JSON file that describes it. Entries whose upload has failed do not count.
 func Pending(stateDir string) bool {
-	runs, _ := fs.Glob(os.DirFS(stateDir), filepath.Join(linkName, "*", "*.json")) // the pattern is valid
+	runs, _ := fs.Glob(os.DirFS(stateDir), filepath.Join(symlinkName, "*", "*.json")) // the pattern is valid
 	runs = slices.DeleteFunc(runs, func(name string) bool { return strings.HasSuffix(filepath.Dir(name), deferredSuffix) })
-	return len(runs) > 0 && writable(stateDir)
+	return len(runs) > 0 && isWritable(stateDir)
 }
 
-// writable reports whether the spool is writable. On a disk that has become read-only, runs cannot be deleted, and
-// they must not suspend scale-in.
-func writable(stateDir string) bool { return unix.Access(Dir(stateDir), unix.W_OK) == nil }
+// isWritable reports whether the spool is writable. Entries in the spool normally keep the node from being scaled in.
+// On a disk that has become read-only, they can never be deleted, so they would do that forever, and are ignored
+// instead.
+func isWritable(stateDir string) bool { return unix.Access(Dir(stateDir), unix.W_OK) == nil }
 
-// Failing reports whether a failed upload is younger than gang.UploadRetryPeriod. Call it after Pending, so as not to
-// miss an upload that fails between the two calls.
+// HasFailingUploads reports whether an upload has failed within the last gang.UploadRetryPeriod. Call it after
+// HasPendingUploads, so as not to miss an upload that fails between the two calls.
 func Failing(stateDir string) bool {
-	return writable(stateDir) && slices.ContainsFunc(Deferred(stateDir), func(dir string) bool {
+	return isWritable(stateDir) && slices.ContainsFunc(Deferred(stateDir), func(dir string) bool {
 		info, err := os.Stat(dir)
 		return err == nil && time.Since(info.ModTime()) <= gang.UploadRetryPeriod
 	})
 }
 
-// HasRuns reports whether the files of any run have yet to be uploaded.
+// HasRuns reports whether the files of any run have yet to be uploaded. Unlike HasPendingUploads, it ignores logs,
+// and includes runs whose upload has failed.
 func HasRuns(stateDir string) bool {
-	runs, _ := fs.Glob(os.DirFS(stateDir), filepath.Join(linkName, "*", runName)) // the pattern is valid
-	return len(runs) > 0 && writable(stateDir)
+	runs, _ := fs.Glob(os.DirFS(stateDir), filepath.Join(symlinkName, "*", runFile)) // the pattern is valid
+	return len(runs) > 0 && isWritable(stateDir)
 }

@@ -44,12 +44,12 @@ type Uploader struct {
 	StateDir string
 	// OutageTimeout is how long an upload waits for the blob store before it counts as failed.
 	OutageTimeout time.Duration
-	// Changed is called when Uploads, Pending or Failing may have changed.
+	// Changed is called when the result of Uploads, HasPendingUploads or HasFailingUploads may have changed.
 	Changed func()
 	Log     hclog.Logger
 
 	mu sync.Mutex
-	// entries has the runs and logs that are in the spool, by their names without deferredSuffix.
+	// entries holds the runs and logs that are in the spool, keyed by their names without deferredSuffix.
 	entries map[string]*entry
 }
 
@@ -60,7 +60,7 @@ type entry struct {
 	release context.CancelFunc
 	// saveStep is 0 unless the entry is a local save.
 	saveStep int
-	// The Uploader's mutex guards the rest.
+	// The Uploader's mutex guards the fields below.
 	started, failed bool
 	problem         string
 	// progressingSince is when the upload's latest problem ended, or zero.
@@ -109,7 +109,7 @@ func (u *Uploader) scan(ctx context.Context, spool string) (waiting []string) {
 	present := make(map[string]*entry)
 	for _, file := range files {
 		name, deferred := strings.CutSuffix(file.Name(), deferredSuffix)
-		if name == exitsName || name == copiesName {
+		if name == exitsDir || name == copiesDir {
 			continue
 		}
 		e := u.entries[name]
@@ -207,7 +207,7 @@ func (u *Uploader) upload(ctx context.Context, dir string) error {
 		return err
 	}
 	// The description is deleted first, so that a half-deleted run is never uploaded again.
-	err := os.RemoveAll(filepath.Join(dir, runName))
+	err := os.RemoveAll(filepath.Join(dir, runFile))
 	u.update(dir, func(e *entry) {
 		e.run = run{}
 		e.release()
@@ -241,10 +241,10 @@ func (u *Uploader) setProblem(dir string, err error) {
 	})
 }
 
-// uploadEntry uploads one entry. It calls waiting with the cause while the blob store is unavailable, and with nil afterwards.
-func (u *Uploader) uploadEntry(ctx context.Context, dir string, waiting func(error)) error {
+// uploadEntry uploads one entry. It calls onOutage with the cause while the blob store is unavailable, and with nil afterwards.
+func (u *Uploader) uploadEntry(ctx context.Context, dir string, onOutage func(error)) error {
 	outageTimeout := u.OutageTimeout
-	if content, err := os.ReadFile(filepath.Join(dir, logName)); err == nil && json.Valid(content) {
+	if content, err := os.ReadFile(filepath.Join(dir, logFile)); err == nil && json.Valid(content) {
 		return uploadLog(ctx, dir, content, outageTimeout)
 	}
 	r, err := readRun(dir)
@@ -257,7 +257,7 @@ func (u *Uploader) uploadEntry(ctx context.Context, dir string, waiting func(err
 	// Opening fails while a file store is not mounted.
 	store, err := backoff.Retry(ctx, func() (*blob.Store, error) {
 		store, err := blob.Open(ctx, r.BlobURL)
-		waiting(err)
+		onOutage(err)
 		return store, err
 	}, backoff.WithBackOff(retry.Exponential(pollInterval, 5*time.Second)), backoff.WithMaxElapsedTime(outageTimeout))
 	if err != nil {
@@ -265,7 +265,7 @@ func (u *Uploader) uploadEntry(ctx context.Context, dir string, waiting func(err
 	}
 	defer store.Close()
 
-	ctx, stop := limitOutages(ctx, outageTimeout, waiting)
+	ctx, stop := limitOutages(ctx, outageTimeout, onOutage)
 	defer stop()
 	put := deliver
 	if isSave(dir) {
@@ -278,11 +278,11 @@ func (u *Uploader) uploadEntry(ctx context.Context, dir string, waiting func(err
 }
 
 // limitOutages returns a context whose requests outlast an outage of the blob store, up to a limit.
-func limitOutages(ctx context.Context, limit time.Duration, waiting func(error)) (context.Context, func()) {
+func limitOutages(ctx context.Context, limit time.Duration, onOutage func(error)) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var timer *time.Timer
 	notify := func(err error) { // its calls do not overlap
-		waiting(err)
+		onOutage(err)
 		switch {
 		case err != nil && timer == nil:
 			timer = time.AfterFunc(limit, func() { cancel(err) })

@@ -83,7 +83,7 @@ func TestLimitOutages_LimitsEachOutageButNotTheUpload(t *testing.T) {
 
 func TestUpload_DoesNotRetryATruncatedLog(t *testing.T) {
 	dir := t.TempDir()
-	must(t, os.WriteFile(filepath.Join(dir, logName), nil, 0o600))
+	must(t, os.WriteFile(filepath.Join(dir, logFile), nil, 0o600))
 	must(t, new(Uploader).uploadEntry(t.Context(), dir, func(error) {}))
 }
 
@@ -105,7 +105,7 @@ func TestUpload_DistrustsFilesThatWereNotFlushedBeforeAReboot(t *testing.T) {
 				flush(t.Context(), entry, r)
 			}
 			rebooted := bytes.Replace(gang.Encode(r), []byte(link.BootID()), []byte("earlier"), 1)
-			must(t, os.WriteFile(filepath.Join(entry, runName), rebooted, 0o600))
+			must(t, os.WriteFile(filepath.Join(entry, runFile), rebooted, 0o600))
 
 			warnings := l.want(files{"model": "1", "state": "2"})
 			m, err := delivery.Read(t.Context(), l.store(), delivery.Ref{Gang: "sea-1", Attempt: 1})
@@ -132,7 +132,7 @@ func TestUpload_KeepsAnEarlierUploadIfARebootRevivesItsEntry(t *testing.T) {
 	r, err := readRun(backup)
 	must(t, err)
 	r.BootID = "earlier"
-	must(t, os.WriteFile(filepath.Join(backup, runName), gang.Encode(r), 0o600), os.Truncate(backup+"/0/model", 0))
+	must(t, os.WriteFile(filepath.Join(backup, runFile), gang.Encode(r), 0o600), os.Truncate(backup+"/0/model", 0))
 	must(t, os.Rename(backup, entry+"-revived"))
 	l.want(files{"model": "weights"})
 }
@@ -154,7 +154,7 @@ func TestUpload_ReadsTheSpoolOfRelease05(t *testing.T) {
 			l := newLab(t, t.TempDir())
 			l.register()
 			description := fmt.Appendf(nil, runOfRelease05, l.draft.Run.BlobUrl, l.draft.Task.Path)
-			must(t, os.WriteFile(filepath.Join(l.alloc.CurrentRun(), runName), description, 0o600))
+			must(t, os.WriteFile(filepath.Join(l.alloc.CurrentRun(), runFile), description, 0o600))
 			l.run(script)
 			l.keep()
 			if warnings := l.want(files{"a": "1", "b": "2", "c": "3", "d": "4"}); warnings != nil {

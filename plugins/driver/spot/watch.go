@@ -68,7 +68,7 @@ func Watch(ctx context.Context, from Source, log hclog.Logger, notify func(Notic
 			return
 		case err != nil && !failing:
 			log.Warn("failed to poll for termination notices; retrying every second", "error", err)
-		case err == nil && n.differs(previous):
+		case err == nil && n.differsFrom(previous):
 			log.Info("termination notice received", "gone_at", n.GoneAt, "reason", n.Reason)
 			previous = n
 			notify(n)
@@ -97,9 +97,10 @@ func poll(ctx context.Context, from Source) (Notice, error) {
 	return n, err
 }
 
-// differs reports whether n is a change from the previous notice. An estimated time that has only moved later is not
-// a change, so the first estimate stays in effect.
-func (n Notice) differs(previous Notice) bool {
-	same := n.GoneAt.Equal(previous.GoneAt) || n.estimated && !previous.GoneAt.IsZero() && n.GoneAt.After(previous.GoneAt)
-	return n.Reason != previous.Reason || !same
+// differsFrom reports whether n is a change from the previous notice. An estimated time that has only moved later is
+// not a change, so the first estimate stays in effect.
+func (n Notice) differsFrom(previous Notice) bool {
+	laterEstimate := n.estimated && !previous.GoneAt.IsZero() && n.GoneAt.After(previous.GoneAt)
+	sameTime := n.GoneAt.Equal(previous.GoneAt) || laterEstimate
+	return n.Reason != previous.Reason || !sameTime
 }

@@ -18,8 +18,8 @@ type addressFinder struct {
 }
 
 // find returns the source address of the route to gangd, or else to Consul. If both are on loopback, it returns the
-// first address that other nodes may reach. guess is true while no agent has been discovered.
-func (f *addressFinder) find(ctx context.Context, c nodeConfig, source func(address string) net.IP) (address string, guess bool) {
+// first address that other nodes may reach. isGuess is true while no agent has been discovered.
+func (f *addressFinder) find(ctx context.Context, c nodeConfig, source func(address string) net.IP) (address string, isGuess bool) {
 	agents := c.GangdAddrs
 	if len(agents) == 0 {
 		agents, _ = link.ConsulCatalog(c.ConsulAddr, c.ConsulToken).Addresses(ctx) // the link logs failures
@@ -62,8 +62,8 @@ func routeSource(address string) net.IP {
 func firstInterfaceAddress() string {
 	addresses, _ := net.InterfaceAddrs() // on an error, only loopback is used
 	for _, a := range addresses {
-		if own, ok := a.(*net.IPNet); ok && own.IP.IsGlobalUnicast() {
-			return own.IP.String()
+		if network, ok := a.(*net.IPNet); ok && network.IP.IsGlobalUnicast() {
+			return network.IP.String()
 		}
 	}
 	return "127.0.0.1"

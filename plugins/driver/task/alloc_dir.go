@@ -16,19 +16,19 @@ import (
 // only persistent directory.
 func (d *Driver) prepareAllocDir(task plugin.TaskConfig) error {
 	alloc := allocdir.Dir(task.AllocDir)
-	durable := d.node().WeightsDir
+	durable := d.currentConfig().WeightsDir
 	if _, busy := purging.Load(alloc); busy {
 		return errors.New("the lane has closed, and its files are being deleted")
 	}
 	if err := cmp.Or(cache.MakeDir(durable), spool.RecordLocation(durable, alloc)); err != nil {
 		d.log.Warn("failed to write to weights_dir; after a reboot, partial output will wait for the next lane", "error", err)
 	}
-	own, _ := laneBlock(task) // laneConfig reports the error
-	needs := own.Isolation()
+	block, _ := decodeLaneConfig(task) // laneConfig reports the error
+	needs := block.Isolation()
 	if !needs.TenantCode || os.Geteuid() != 0 {
 		return nil
 	}
-	guard, err := probeKernel().admit(needs, d.node().AllowWeakIsolation)
+	guard, err := probeKernel().checkTemplate(needs, d.currentConfig().AllowWeakIsolation)
 	if err != nil || !guard {
 		return err
 	}

@@ -10,26 +10,26 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-// processless is a task that is not a lane: a handle or an uploadHold.
-type processless interface {
+// virtualTask is a Nomad task that has no lane and no process: a handle or an uploadHold.
+type virtualTask interface {
 	Wait(context.Context) (plugin.ExitResult, error)
 	Stop(context.Context)
 	Status() plugin.TaskStatus
 }
 
-func (d *Driver) findProcessless(id string) processless {
+func (d *Driver) findVirtualTask(id string) virtualTask {
 	if h := d.handles.Find(id); h != nil {
 		return h
 	}
-	if g, found := d.holds.Load(id); found {
-		return g.(*uploadHold)
+	if hold, found := d.uploadHolds.Load(id); found {
+		return hold.(*uploadHold)
 	}
 	return nil
 }
 
 // WaitTask implements nomadplugin.DriverPlugin.
 func (d *Driver) WaitTask(ctx context.Context, id string) (plugin.ExitResult, error) {
-	if h := d.findProcessless(id); h != nil {
+	if h := d.findVirtualTask(id); h != nil {
 		return h.Wait(ctx)
 	}
 	t, err := d.find(id)
@@ -41,7 +41,7 @@ func (d *Driver) WaitTask(ctx context.Context, id string) (plugin.ExitResult, er
 		return plugin.ExitResult{}, err
 	}
 	d.reportExit(ctx, t)
-	if err := d.outlastUploads(ctx, t); err != nil {
+	if err := d.waitForUploads(ctx, t); err != nil {
 		return plugin.ExitResult{}, err
 	}
 	return exitResult(exit), nil
@@ -53,7 +53,7 @@ func exitResult(e lane.Exit) plugin.ExitResult {
 
 // StopTask implements nomadplugin.DriverPlugin.
 func (d *Driver) StopTask(ctx context.Context, id string, timeout time.Duration, signal string) error {
-	if h := d.findProcessless(id); h != nil {
+	if h := d.findVirtualTask(id); h != nil {
 		h.Stop(ctx)
 		return nil
 	}
@@ -73,8 +73,8 @@ const destroyGrace = 2 * time.Second
 
 // DestroyTask implements nomadplugin.DriverPlugin.
 func (d *Driver) DestroyTask(ctx context.Context, id string, force bool) error {
-	if g, found := d.holds.LoadAndDelete(id); found {
-		g.(*uploadHold).end()
+	if hold, found := d.uploadHolds.LoadAndDelete(id); found {
+		hold.(*uploadHold).end()
 		return nil
 	}
 	if h := d.handles.Find(id); h != nil {
@@ -105,7 +105,7 @@ func (d *Driver) DestroyTask(ctx context.Context, id string, force bool) error {
 
 // InspectTask implements nomadplugin.DriverPlugin.
 func (d *Driver) InspectTask(ctx context.Context, id string) (plugin.TaskStatus, error) {
-	if h := d.findProcessless(id); h != nil {
+	if h := d.findVirtualTask(id); h != nil {
 		return h.Status(), nil
 	}
 	t, err := d.find(id)

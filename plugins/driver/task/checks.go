@@ -29,19 +29,19 @@ const (
 
 // checker runs the checks that the leader orders.
 type checker struct {
-	// find returns the address at which ranks reach this node.
-	find    func(context.Context) (string, error)
-	dial    func(ctx context.Context, network, address string) (net.Conn, error)
-	changed chan<- struct{}
-	ports   portrange.Range
+	// findAddress returns the address at which ranks reach this node.
+	findAddress func(context.Context) (string, error)
+	dial        func(ctx context.Context, network, address string) (net.Conn, error)
+	changed     chan<- struct{}
+	ports       portrange.Range
 
 	address atomic.Value // holds a string
 }
 
 func (d *Driver) startChecker(ctx context.Context, c nodeConfig) *checker {
 	k := &checker{
-		find: func(ctx context.Context) (string, error) { return d.peerHost(ctx, c) },
-		dial: new(net.Dialer).DialContext, changed: d.changed, ports: c.ports(),
+		findAddress: func(ctx context.Context) (string, error) { return d.peerHost(ctx, c) },
+		dial:        new(net.Dialer).DialContext, changed: d.changed, ports: c.ports(),
 	}
 	k.address.Store(c.AdvertiseAddr)
 	go func() {
@@ -54,26 +54,26 @@ func (d *Driver) startChecker(ctx context.Context, c nodeConfig) *checker {
 
 // probeAddress returns the address at which other nodes probe this one: a host, with a port if port_range is set. It
 // is empty until the host is known.
-func (k *checker) probeAddress() string {
-	host, _ := k.address.Load().(string)
-	if host == "" || k.ports.IsZero() {
+func (c *checker) probeAddress() string {
+	host, _ := c.address.Load().(string)
+	if host == "" || c.ports.IsZero() {
 		return host
 	}
-	return net.JoinHostPort(host, strconv.Itoa(k.ports.ProbePort()))
+	return net.JoinHostPort(host, strconv.Itoa(c.ports.ProbePort()))
 }
 
-func (k *checker) refreshAddress(ctx context.Context) bool {
-	address, err := k.find(ctx)
+func (c *checker) refreshAddress(ctx context.Context) bool {
+	address, err := c.findAddress(ctx)
 	address = strings.ToValidUTF8(address, "?")
-	if err == nil && k.address.Swap(address) != address {
-		mailbox.Notify(k.changed)
+	if err == nil && c.address.Swap(address) != address {
+		mailbox.Notify(c.changed)
 	}
 	return err == nil
 }
 
-func (k *checker) run(ctx context.Context, check *linkpb.Check) *linkpb.CheckResult {
+func (c *checker) run(ctx context.Context, check *linkpb.Check) *linkpb.CheckResult {
 	result := &linkpb.CheckResult{Reached: make([]bool, len(check.Peers))}
-	go k.refreshAddress(ctx) // a stale address would fail every probe
+	go c.refreshAddress(ctx) // a stale address would fail every probe
 	if check.BlobUrl != "" {
 		if err := checkStore(ctx, check.BlobUrl, check.StoreId); err != nil {
 			result.BlobError = err.Error()
@@ -81,21 +81,21 @@ func (k *checker) run(ctx context.Context, check *linkpb.Check) *linkpb.CheckRes
 	}
 	var dials sync.WaitGroup
 	for i, peer := range check.Peers {
-		dials.Go(func() { result.Reached[i] = k.reaches(ctx, peer) })
+		dials.Go(func() { result.Reached[i] = c.canReach(ctx, peer) })
 	}
 	dials.Wait()
 	return result
 }
 
-// reaches reports whether a peer is reachable. The peer needs no listener, because a refused connection also shows
+// canReach reports whether a peer is reachable. The peer needs no listener, because a refused connection also shows
 // that packets travel both ways.
-func (k *checker) reaches(ctx context.Context, peer string) bool {
+func (c *checker) canReach(ctx context.Context, peer string) bool {
 	if _, _, err := net.SplitHostPort(peer); err != nil { // the peer has no port_range
 		peer = net.JoinHostPort(peer, strconv.Itoa(portrange.Range{}.ProbePort()))
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	conn, err := k.dial(ctx, "tcp", peer)
+	conn, err := c.dial(ctx, "tcp", peer)
 	if err == nil {
 		conn.Close()
 	}

@@ -16,7 +16,7 @@ import (
 )
 
 func testChecker(changed chan struct{}) *checker {
-	return &checker{find: func(context.Context) (string, error) { return "127.0.0.1", nil }, changed: changed}
+	return &checker{findAddress: func(context.Context) (string, error) { return "127.0.0.1", nil }, changed: changed}
 }
 
 func TestChecker_RefusalCountsAsReached(t *testing.T) {
@@ -51,7 +51,7 @@ func TestChecker_ProbesThePeersOwnPort(t *testing.T) {
 			got = address
 			return nil, syscall.ECONNREFUSED
 		}
-		k.reaches(t.Context(), peer)
+		k.canReach(t.Context(), peer)
 		if got != want {
 			t.Errorf("%s is probed at %s, want %s", peer, got, want)
 		}

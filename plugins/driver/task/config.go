@@ -19,7 +19,7 @@ import (
 	"github.com/gangd/gangd/plugins/settings"
 )
 
-// The range of beat_millis. gangd suspects a node after 0.9 s without a heartbeat.
+// These are the limits of the beat_millis setting. gangd suspects a node after 0.9 s without a heartbeat.
 const (
 	minBeatMillis = 50
 	maxBeatMillis = int(link.HeartbeatInterval / time.Millisecond)
@@ -83,7 +83,7 @@ func decodeNodeConfig(raw plugin.Config) (nodeConfig, error) {
 	if err := raw.Decode(&c); err != nil {
 		return c, err
 	}
-	errs := []error{lane.CheckStateDir(c.StateDir), c.gpus().Validate(), checkDevices(c.Devices), checkRails(c.Rails), checkSpot(c.Spot), c.credentials().Validate()}
+	errs := []error{lane.CheckStateDir(c.StateDir), c.gpuConfig().Validate(), checkDevices(c.Devices), checkRails(c.Rails), checkSpot(c.Spot), c.credentials().Validate()}
 	_, timeoutErr := c.uploadOutageTimeout()
 	_, channelsErr := parseIMEXChannels(c.IMEXChannels)
 	errs = append(errs, c.checkWeights(), c.checkPorts(), c.checkDisk(), timeoutErr, channelsErr)
@@ -147,7 +147,7 @@ func checkDevices(patterns []string) error {
 	return nil
 }
 
-func (c nodeConfig) gpus() gpu.Config {
+func (c nodeConfig) gpuConfig() gpu.Config {
 	return gpu.Config{NVML: c.NVML, Mock: gpu.Mock{Node: c.MockNode, GPUs: c.MockGPUs, FaultFile: c.FaultFile}}
 }
 
@@ -155,9 +155,9 @@ func (c nodeConfig) credentials() link.Credentials {
 	return link.Credentials{TokenFile: c.TokenFile, CAFile: c.CAFile, ServerName: c.ServerName, CertFile: c.CertFile, KeyFile: c.KeyFile}
 }
 
-// keeper returns the settings that are passed to keepers. It passes the paths of secret files rather than their
-// content. A runner sees neither the keeper's arguments nor its environment, and cannot read root's files.
-func (c nodeConfig) keeper() lane.Node {
+// keeperSettings returns the settings that are passed to keepers. It passes the paths of secret files rather than
+// their content. A runner sees neither the keeper's arguments nor its environment, and cannot read root's files.
+func (c nodeConfig) keeperSettings() lane.Node {
 	channels, _ := parseIMEXChannels(c.IMEXChannels) // decodeNodeConfig has checked them
 	return lane.Node{
 		GangdAddresses: c.GangdAddrs, ConsulAddress: c.ConsulAddr, ConsulToken: c.ConsulToken, AdvertiseAddress: c.AdvertiseAddr,

@@ -14,13 +14,13 @@ import (
 )
 
 // setProgram resolves the program that each rank executes. It returns the name of the attribute that specifies the program.
-func setProgram(c *lane.Config, own taskconfig.Config) (attribute string, err error) {
-	argv := own.Argv()
+func setProgram(c *lane.Config, block taskconfig.Config) (attribute string, err error) {
+	argv := block.Argv()
 	c.Command = argv[0]
 	c.Args = argv[1:]
-	c.LauncherLen = len(own.Launcher)
-	if own.Image != "" {
-		c.Container = newContainer(c.Env, own.Env)
+	c.LauncherLen = len(block.Launcher)
+	if block.Image != "" {
+		c.Container = newContainer(c.Env, block.Env)
 		if err := checkImageEnv(c.Env, c.Container.HostEnv); err != nil {
 			return "env", err
 		}
@@ -46,8 +46,8 @@ func checkImageEnv(env map[string]string, hostEnv []string) error {
 	return nil
 }
 
-// passedOn matches the node's variables that are also passed to containers.
-var passedOn = regexp.MustCompile(`^(USER|LOGNAME|(?i:(https?|ftp|all|no)_proxy))$`)
+// passedToContainers matches the node's variables that are also passed to containers.
+var passedToContainers = regexp.MustCompile(`^(USER|LOGNAME|(?i:(https?|ftp|all|no)_proxy))$`)
 
 // newContainer describes a task with an image. Nomad adds its own environment to a task's, and this
 // plugin has inherited the same values. explicit is the env block of the task's config.
@@ -55,7 +55,7 @@ func newContainer(env, explicit map[string]string) *lane.Container {
 	c := new(lane.Container)
 	for name, value := range env {
 		_, set := explicit[name]
-		if own, inherited := os.LookupEnv(name); inherited && own == value && !set && !passedOn.MatchString(name) {
+		if nodeValue, inherited := os.LookupEnv(name); inherited && nodeValue == value && !set && !passedToContainers.MatchString(name) {
 			c.HostEnv = append(c.HostEnv, name)
 		}
 	}

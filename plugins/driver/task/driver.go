@@ -32,18 +32,18 @@ const Name = "gang"
 // or recovered. Everything that must survive a restart is in the lanes' directories, or in the state that Nomad
 // stores for each task.
 type Driver struct {
-	address   addressFinder
-	version   string
-	log       hclog.Logger
-	events    *eventQueue
-	handles   *handle.Set
-	holds     sync.Map // maps task IDs to *uploadHold
-	check     *selfCheck
-	disk      diskpressure.Monitor
-	changed   chan struct{} // signals that the hello must be sent again
-	startOnce sync.Once     // starts the background work; SetConfig must not, because Nomad also calls it to validate a configuration
-	// uploads is true once the node's uploader runs.
-	uploads atomic.Bool
+	address     addressFinder
+	version     string
+	log         hclog.Logger
+	events      *eventQueue
+	handles     *handle.Set
+	uploadHolds sync.Map // maps task IDs to *uploadHold
+	selfCheck   *selfCheck
+	disk        diskpressure.Monitor
+	changed     chan struct{} // signals that the node's status message (NodeHello) must be sent again
+	startOnce   sync.Once     // starts the background work; SetConfig must not, because Nomad also calls it to validate a configuration
+	// uploaderRunning is true once the node's uploader runs.
+	uploaderRunning atomic.Bool
 
 	namespace *laneNamespace
 
@@ -56,7 +56,7 @@ type Driver struct {
 func New(version string, log hclog.Logger) *Driver {
 	changed := make(chan struct{}, 1)
 	check := &selfCheck{log: log, changed: changed}
-	d := &Driver{version: version, log: log, check: check, changed: changed, events: newEventQueue(log), tasks: make(map[string]*task)}
+	d := &Driver{version: version, log: log, selfCheck: check, changed: changed, events: newEventQueue(log), tasks: make(map[string]*task)}
 	d.handles = d.newHandles()
 	d.namespace = newLaneNamespace()
 	return d
@@ -87,7 +87,7 @@ func (d *Driver) TaskConfigSchema() *schema.Spec { return taskSchema }
 // because no lane is admitted without gangd.
 func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint)) error {
 	d.startOnce.Do(func() {
-		c := d.node()
+		c := d.currentConfig()
 		if message := c.removedSettingsError(); message != "" {
 			d.log.Error("ignoring a removed setting", "error", message)
 		}
@@ -95,9 +95,9 @@ func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint
 		go collectGarbage(c.StateDir, d.log)
 		uploader := &spool.Uploader{StateDir: c.StateDir, Changed: func() { mailbox.Notify(d.changed) }, Log: d.log}
 		uploader.OutageTimeout, _ = c.uploadOutageTimeout() // decodeNodeConfig has checked it
-		d.uploads.Store(true)
+		d.uploaderRunning.Store(true)
 		go uploader.Serve(context.WithoutCancel(ctx))
-		go d.check.watch(context.WithoutCancel(ctx), c.StateDir)
+		go d.selfCheck.watch(context.WithoutCancel(ctx), c.StateDir)
 		go d.heartbeat(context.WithoutCancel(ctx), c, uploader)
 	})
 	fingerprint := plugin.Fingerprint{
@@ -107,22 +107,22 @@ func (d *Driver) Fingerprint(ctx context.Context, report func(plugin.Fingerprint
 			"driver.gang.version": plugin.StringAttribute(d.version),
 			"driver.gang.cgroup":  plugin.StringAttribute(cgroup.Detect().Mode()),
 
-			taskconfig.PrivateNetworkAttribute: supported(process.CheckPrivateNetwork()),
-			gang.ImagesAttribute:               supported(container.Check(d.node().WeightsDir, d.node().AllocDir)),
-			gang.SIFAttribute:                  supported(container.CheckSIF()),
+			taskconfig.PrivateNetworkAttribute: supportAttribute(process.CheckPrivateNetwork()),
+			gang.ImagesAttribute:               supportAttribute(container.Check(d.currentConfig().WeightsDir, d.currentConfig().AllocDir)),
+			gang.SIFAttribute:                  supportAttribute(container.CheckSIF()),
 		},
 	}
-	for name, text := range probeKernel().attributes(d.node().AllowWeakIsolation) {
+	for name, text := range probeKernel().attributes(d.currentConfig().AllowWeakIsolation) {
 		fingerprint.Attributes[name] = plugin.StringAttribute(text)
 	}
-	if message := d.node().removedSettingsError(); message != "" {
+	if message := d.currentConfig().removedSettingsError(); message != "" {
 		fingerprint.Attributes[removed.DriverAttribute] = plugin.StringAttribute(message)
 	}
 	return d.reportUploads(ctx, fingerprint, report)
 }
 
-// supported returns the attribute value "true", or the reason why the node lacks a feature.
-func supported(err error) plugin.Attribute {
+// supportAttribute returns the attribute value "true", or the reason why the node lacks a feature.
+func supportAttribute(err error) plugin.Attribute {
 	if err != nil {
 		return plugin.StringAttribute(err.Error())
 	}
@@ -134,7 +134,7 @@ func (d *Driver) TaskEvents(ctx context.Context, report func(plugin.TaskEvent)) 
 	return d.events.deliver(ctx, report)
 }
 
-func (d *Driver) node() nodeConfig {
+func (d *Driver) currentConfig() nodeConfig {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.config

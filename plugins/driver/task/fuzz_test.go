@@ -49,7 +49,7 @@ func FuzzBlock(f *testing.F) {
 		c := taskconfig.Default()
 		sent, err := plugintest.ParseBlock(taskSchema, kept)
 		if err == nil {
-			c, err = laneBlock(plugin.TaskConfig{DriverConfig: sent})
+			c, err = decodeLaneConfig(plugin.TaskConfig{DriverConfig: sent})
 		}
 		own, more := c.Settings()
 		strict := strings.Contains(string(kept), "null") || strings.Contains(string(kept), `"//"`)

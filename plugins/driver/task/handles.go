@@ -36,8 +36,8 @@ func isHandle(config plugin.TaskConfig) bool {
 	return config.DriverConfig.Decode(&block) == nil && block.Handle[taskconfig.HandleMarker] != nil
 }
 
-// laneBlock decodes the config of a task that is not a handle.
-func laneBlock(config plugin.TaskConfig) (taskconfig.Config, error) {
+// decodeLaneConfig decodes the config block of a task that is not a handle.
+func decodeLaneConfig(config plugin.TaskConfig) (taskconfig.Config, error) {
 	b := taskBlock{Config: taskconfig.Default()}
 	if err := config.DriverConfig.Decode(&b); err != nil {
 		return b.Config, err
@@ -53,7 +53,7 @@ func laneBlock(config plugin.TaskConfig) (taskconfig.Config, error) {
 func (d *Driver) newHandles() *handle.Set {
 	client := link.NewHandleClient()
 	run := func(ctx context.Context) {
-		c := d.node()
+		c := d.currentConfig()
 		_ = client.Run(ctx, link.ClientConfig{Resolver: c.resolver(), Credentials: c.credentials(), Log: d.log}) // it fails only when ctx ends
 	}
 	return handle.NewSet(handle.Link{Run: run, Query: client.Query}, d.events.put, d.log)
@@ -65,11 +65,11 @@ func (d *Driver) startHandle(config plugin.TaskConfig) (plugin.Started, error) {
 	if err != nil {
 		return plugin.Started{}, err
 	}
-	return plugin.Started{Version: stateVersion, State: state}, d.handles.Start(config, d.node().StateDir, now)
+	return plugin.Started{Version: stateVersion, State: state}, d.handles.Start(config, d.currentConfig().StateDir, now)
 }
 
 // handleStats reports zero usage until the task ends. Nomad would otherwise keep retrying the request.
-func handleStats(ctx context.Context, h processless, report func(plugin.TaskUsage)) error {
+func handleStats(ctx context.Context, h virtualTask, report func(plugin.TaskUsage)) error {
 	report(plugin.TaskUsage{At: time.Now(), Total: usageOf(0, 0, 0, 0)})
 	_, err := h.Wait(ctx)
 	return err

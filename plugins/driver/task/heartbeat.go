@@ -24,16 +24,16 @@ import (
 const (
 	inventoryFirst = time.Second
 	inventoryLimit = 30 * time.Second
-	// collectAge is the age after which Nomad no longer needs the directory of a lane whose keeper is dead.
-	// maxCollected limits the lanes that one garbage collection removes.
-	collectAge   = time.Hour
-	maxCollected = 256
+	// gcAge is the age after which Nomad no longer needs the directory of a lane whose keeper is dead. maxGCLanes
+	// limits the lanes that one garbage collection removes.
+	gcAge      = time.Hour
+	maxGCLanes = 256
 )
 
 // heartbeat runs the node's link to gangd, and sends heartbeats until ctx ends. gangd identifies nodes by their GPUs,
 // so it starts only once NVML has listed them.
 func (d *Driver) heartbeat(ctx context.Context, c nodeConfig, uploader *spool.Uploader) {
-	uuids := d.inventory(ctx, c)
+	uuids := d.awaitInventory(ctx, c)
 	host, err := os.Hostname()
 	if err != nil {
 		d.log.Warn("failed to determine the node name", "error", err)
@@ -55,7 +55,7 @@ func (d *Driver) heartbeat(ctx context.Context, c nodeConfig, uploader *spool.Up
 		return &linkpb.NodeHello{
 			Protocol: link.Protocol, Host: host, BootId: link.BootID(), PluginVersion: d.version,
 			GpuUuids: uuids, BeatMillis: uint32(c.BeatMillis), Spot: c.Spot != "", Notice: notices.current(time.Now()), ClockMillis: time.Now().UnixMilli(),
-			Problem: d.check.result(), Live: live, Address: checks.probeAddress(), Uploading: spool.Pending(c.StateDir),
+			Problem: d.selfCheck.currentProblem(), Live: live, Address: checks.probeAddress(), Uploading: spool.Pending(c.StateDir),
 			Certificate: validity(tlsconfig.ChainValidity(c.CertFile)), Ca: validity(tlsconfig.CAValidity(c.CAFile)), Decoders: decoders.Load(),
 			Shutdown: announcedShutdown(c.StateDir), DiskPressure: d.disk.Report(), UploadsFailing: spool.Failing(c.StateDir),
 			HungMounts: mounts.Hung(), Uploads: uploader.Uploads(), Exits: spool.Exits(c.StateDir, live.GetLanes()),
@@ -83,8 +83,8 @@ func validity(v auth.Validity) *linkpb.Validity {
 	return &linkpb.Validity{FromMillis: v.From, UntilMillis: v.Until}
 }
 
-// inventory returns the UUIDs of the node's GPUs as soon as they can be read.
-func (d *Driver) inventory(ctx context.Context, c nodeConfig) []string {
+// awaitInventory returns the UUIDs of the node's GPUs as soon as they can be read.
+func (d *Driver) awaitInventory(ctx context.Context, c nodeConfig) []string {
 	for delays := retry.Exponential(inventoryFirst, inventoryLimit); ; {
 		uuids, err := readInventory(c, d.log)
 		if len(uuids) > 0 {
@@ -99,7 +99,7 @@ func (d *Driver) inventory(ctx context.Context, c nodeConfig) []string {
 }
 
 func readInventory(c nodeConfig, log hclog.Logger) ([]string, error) {
-	config := c.gpus()
+	config := c.gpuConfig()
 	config.Log = log
 	library, err := gpu.Open(config)
 	if err != nil {
@@ -123,7 +123,7 @@ func collectGarbage(stateDir string, log hclog.Logger) {
 	collected := 0
 	for _, dir := range dirs {
 		info, err := os.Stat(string(dir))
-		if err != nil || time.Since(info.ModTime()) < collectAge {
+		if err != nil || time.Since(info.ModTime()) < gcAge {
 			continue
 		}
 		cfg, err := dir.Config()
@@ -134,12 +134,13 @@ func collectGarbage(stateDir string, log hclog.Logger) {
 		if err == nil && k.Alive() {
 			continue
 		}
-		if err := (&task{name: cfg.TaskName, dir: dir, allocDir: cfg.AllocDir, keeper: k.Ref}).destroy(log); err != nil {
+		leftover := &task{name: cfg.TaskName, dir: dir, allocDir: cfg.AllocDir, keeper: k.Ref}
+		if err := leftover.destroy(log); err != nil {
 			log.Warn("failed to garbage-collect a lane", "lane", dir, "error", err)
 			continue
 		}
 		collected++
-		if collected == maxCollected {
+		if collected == maxGCLanes {
 			return
 		}
 	}

@@ -47,7 +47,7 @@ func aliveAndDead(t *testing.T) (alive, dead process.Ref) {
 func TestOldLanesAreCollected(t *testing.T) {
 	stateDir := t.TempDir()
 	alive, dead := aliveAndDead(t)
-	old := time.Now().Add(-2 * collectAge)
+	old := time.Now().Add(-2 * gcAge)
 	long := map[string]bool{}
 	for name, c := range map[string]struct {
 		keeper    process.Ref

@@ -11,8 +11,8 @@ import (
 
 // kernel describes what a node offers for the isolation of tenants' code.
 type kernel struct {
-	// cannotGuard is the reason why the node cannot isolate tenants' code at all, or nil.
-	cannotGuard error
+	// guardErr is the reason why the node cannot isolate tenants' code at all, or nil.
+	guardErr error
 	// hidesProcesses is true if a lane can be kept from seeing other users' processes.
 	hidesProcesses bool
 	// sharesAllocDir is true if a guarded lane's files are also visible outside its mount namespace.
@@ -26,7 +26,7 @@ func probeKernel() kernel {
 		return kernel{hidesProcesses: true, sharesAllocDir: true}
 	}
 	return kernel{
-		cannotGuard:    allocdir.CheckGuard(),
+		guardErr:       allocdir.CheckGuard(),
 		hidesProcesses: process.CanHideProcesses(),
 		sharesAllocDir: allocdir.CanShare(),
 	}
@@ -34,8 +34,8 @@ func probeKernel() kernel {
 
 // attributes returns the node attributes for what the kernel lacks.
 func (k kernel) attributes(allowWeak bool) map[string]string {
-	if k.cannotGuard != nil {
-		return map[string]string{gang.IsolationErrorAttribute: k.cannotGuard.Error()}
+	if k.guardErr != nil {
+		return map[string]string{gang.IsolationErrorAttribute: k.guardErr.Error()}
 	}
 	attributes := make(map[string]string)
 	switch {
@@ -55,15 +55,17 @@ func (k kernel) attributes(allowWeak bool) map[string]string {
 	return attributes
 }
 
-// admit refuses a template whose isolation this node cannot provide, which the leader should not have sent. It
-// reports whether the lane's directory needs a guard.
-func (k kernel) admit(needs gang.Isolation, allowWeak bool) (guard bool, err error) {
+// checkTemplate returns an error if this node cannot provide the isolation that a template needs. The leader should
+// not have placed such a template here. needsGuard is true if the lane's directory must be protected with
+// allocdir.Dir.Guard.
+func (k kernel) checkTemplate(needs gang.Isolation, allowWeak bool) (needsGuard bool, err error) {
 	attributes := k.attributes(allowWeak)
 	for _, name := range needs.ErrorAttributes() {
 		if problem, lacks := attributes[name]; lacks {
 			return false, fmt.Errorf("this node cannot isolate the template: %s", problem)
 		}
 	}
-	// An engine would mount Nomad's directory, while the keeper looks for results in the shadow.
+	// A shadow directory cannot guard a lane with a container engine. The engine would mount Nomad's directory, while
+	// the keeper would look for results in the shadow.
 	return k.sharesAllocDir || !needs.Engine, nil
 }

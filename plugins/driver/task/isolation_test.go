@@ -14,7 +14,7 @@ func TestKernel_AdmitsWhatItCanIsolate(t *testing.T) {
 		linux514    = kernel{hidesProcesses: true, sharesAllocDir: true}
 		linux510    = kernel{hidesProcesses: true}
 		linux54     = kernel{}
-		noPrivilege = kernel{cannotGuard: errors.New("no CAP_SYS_ADMIN")}
+		noPrivilege = kernel{guardErr: errors.New("no CAP_SYS_ADMIN")}
 
 		runAs     = taskconfig.Config{RunAs: "tenant"}
 		fixedUser = taskconfig.Config{AllowOverrides: []string{"args"}}
@@ -41,7 +41,7 @@ func TestKernel_AdmitsWhatItCanIsolate(t *testing.T) {
 		needs := c.template.Isolation()
 		for allowWeak, want := range map[bool]string{false: c.byDefault, true: c.withSetting} {
 			got := unguarded
-			if guard, err := c.kernel.admit(needs, allowWeak); err != nil {
+			if guard, err := c.kernel.checkTemplate(needs, allowWeak); err != nil {
 				got = refused
 			} else if guard {
 				got = guarded

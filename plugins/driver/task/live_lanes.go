@@ -12,8 +12,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-// helloInterval limits how long the leader withholds the GPUs of a lost lane whose end neither its keeper nor Nomad
-// has reported.
+// helloInterval is how often the node resends its list of live lanes. If neither a lane's keeper nor Nomad has
+// reported that lane's end, the leader withholds its GPUs for up to this long.
 const helloInterval = 20 * time.Second
 
 // liveLanes lists the lanes that may have processes. It returns nil if it cannot be sure, because the leader reuses

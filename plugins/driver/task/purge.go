@@ -21,12 +21,12 @@ var purging sync.Map
 // Nomad's garbage collection removes what an interrupted purge leaves.
 func (t *task) purge(log hclog.Logger) {
 	keep := func() error {
-		var recallErr error
+		var checkpointErr error
 		if config, err := t.dir.Config(); err == nil { // the config is missing if no keeper was started
-			recallErr = checkpoints.Purge(config)
+			checkpointErr = checkpoints.Purge(config)
 		}
 		_, err := spool.KeepUnfinished(t.allocDir, t.dir, true) // a killed keeper has not kept its files, and its gang restarts
-		return errors.Join(recallErr, err, spool.KeepAbandonedLogs(t.allocDir, t.dir))
+		return errors.Join(checkpointErr, err, spool.KeepAbandonedLogs(t.allocDir, t.dir))
 	}
 	if err := withMounts(t.allocDir, "", nil, keep); err != nil {
 		log.Warn("failed to keep a closed lane's files", "dir", t.allocDir, "error", err)

@@ -16,7 +16,7 @@ func TestRemovedSettings_AreReportedAndDoNotStopTheNomadClient(t *testing.T) {
 		if err := d.SetConfig(plugintest.Config(t, d.ConfigSchema(), block)); err != nil {
 			t.Fatalf("%q would stop the Nomad client: %v", block, err)
 		}
-		return d.node().removedSettingsError()
+		return d.currentConfig().removedSettingsError()
 	}
 	if got := errorFor(""); got != "" {
 		t.Errorf("an empty block has the error %q", got)

@@ -22,8 +22,9 @@ const (
 	selfCheckInterval = 5 * time.Second
 	// selfCheckBytes is more than a lane writes to state_dir when it starts.
 	selfCheckBytes = 256 << 10
-	// reportLead is how long a failed check gets to reach the leader before Nomad reports the failed start.
-	reportLead = 2 * time.Second
+	// failureReportDelay is how long a failed start is held back from Nomad, so that the failed self-check reaches
+	// the leader first.
+	failureReportDelay = 2 * time.Second
 )
 
 // selfCheck tests whether the node can start lanes. The leader excludes the node while it
@@ -32,13 +33,13 @@ type selfCheck struct {
 	log     hclog.Logger
 	changed chan<- struct{}
 
-	probing sync.Mutex // separate from mu, so that a slow disk delays no heartbeat
+	probeMu sync.Mutex // separate from mu, so that a slow disk does not delay a heartbeat
 	mu      sync.Mutex
 	problem string
 }
 
-// result returns why the latest check failed, or "".
-func (s *selfCheck) result() string {
+// currentProblem returns why the latest check failed, or "".
+func (s *selfCheck) currentProblem() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.problem
@@ -54,14 +55,14 @@ func (s *selfCheck) watch(ctx context.Context, stateDir string) {
 // if it learned of the failure before its cause.
 func (s *selfCheck) afterFailedStart(ctx context.Context, stateDir string, diskLow bool) {
 	s.run(stateDir)
-	if s.result() != "" || diskLow {
-		_ = retry.Sleep(ctx, reportLead)
+	if s.currentProblem() != "" || diskLow {
+		_ = retry.Sleep(ctx, failureReportDelay)
 	}
 }
 
 func (s *selfCheck) run(stateDir string) {
-	s.probing.Lock()
-	defer s.probing.Unlock()
+	s.probeMu.Lock()
+	defer s.probeMu.Unlock()
 	problem := ""
 	if err := probeDirectory(stateDir); err != nil {
 		if pathErr, ok := errors.AsType[*fs.PathError](err); ok {

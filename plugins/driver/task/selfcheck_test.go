@@ -18,14 +18,14 @@ func TestSelfCheckReportsEachChangeOnce(t *testing.T) {
 	}
 	check.run(dir)
 	check.run(dir)
-	if !strings.Contains(check.result(), dir) || len(changed) != 1 {
-		t.Fatalf("problem %q after %d changes", check.result(), len(changed))
+	if !strings.Contains(check.currentProblem(), dir) || len(changed) != 1 {
+		t.Fatalf("problem %q after %d changes", check.currentProblem(), len(changed))
 	}
 	if err := os.Remove(dir); err != nil {
 		t.Fatal(err)
 	}
 	check.run(dir)
-	if left, _ := os.ReadDir(dir); check.result() != "" || len(changed) != 2 || len(left) > 0 {
-		t.Errorf("problem %q after %d changes; files left: %v", check.result(), len(changed), left)
+	if left, _ := os.ReadDir(dir); check.currentProblem() != "" || len(changed) != 2 || len(left) > 0 {
+		t.Errorf("problem %q after %d changes; files left: %v", check.currentProblem(), len(changed), left)
 	}
 }

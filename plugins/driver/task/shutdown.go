@@ -34,7 +34,7 @@ const (
 	shutdownPoll = 200 * time.Millisecond
 	// nomadReportTime lets the client report the lanes' ends before it stops. Nomad 1.6 would not do so afterwards.
 	nomadReportTime = 2 * time.Second
-	// shutdownGrace caps kill_timeout. shutdownMargin limits everything that follows the deadline for saves.
+	// shutdownGrace caps a lane's kill_timeout. shutdownMargin is how long the command may take after the deadline for saves.
 	shutdownGrace  = 30 * time.Second
 	shutdownMargin = shutdownGrace + 15*time.Second
 )
@@ -125,7 +125,7 @@ func (t *task) drain(ctx context.Context, saveBy time.Time, log hclog.Logger) er
 			break
 		}
 	}
-	return errors.Join(t.stop(ctx, shutdownGrace, ""), t.kill(), t.clear())
+	return errors.Join(t.stop(ctx, shutdownGrace, ""), t.kill(), t.killLeftovers())
 }
 
 // announcedShutdown returns the shutdown notice for the current boot, or nil.
@@ -142,10 +142,10 @@ func announcedShutdown(stateDir string) *linkpb.Shutdown {
 // watchShutdown resends the hello whenever a shutdown is announced or cancelled, until ctx ends.
 func (d *Driver) watchShutdown(ctx context.Context, stateDir string) {
 	self, _ := process.Find(os.Getpid()) // without /proc, no lane starts
-	for was := false; retry.Sleep(ctx, shutdownPoll) == nil; {
-		registerStateDir(shutdownRegistry, stateDir, self) // the unit starts after Nomad
-		if is := announcedShutdown(stateDir) != nil; is != was {
-			was = is
+	for wasAnnounced := false; retry.Sleep(ctx, shutdownPoll) == nil; {
+		registerStateDir(shutdownRegistry, stateDir, self) // repeated, because gangd-shutdown.service starts after Nomad
+		if announced := announcedShutdown(stateDir) != nil; announced != wasAnnounced {
+			wasAnnounced = announced
 			mailbox.Notify(d.changed)
 		}
 	}

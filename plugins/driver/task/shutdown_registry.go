@@ -23,7 +23,12 @@ func registerStateDir(registry, stateDir string, plugin process.Ref) {
 	file := filepath.Join(registry, url.PathEscape(filepath.Clean(stateDir)))
 	content := gang.Encode(plugin)
 	old, err := os.ReadFile(file)
-	if !bytes.Equal(old, content) && os.WriteFile(file, content, 0o600) == nil && errors.Is(err, fs.ErrNotExist) {
+	if bytes.Equal(old, content) {
+		return
+	}
+	wasMissing := errors.Is(err, fs.ErrNotExist)
+	err = os.WriteFile(file, content, 0o600)
+	if err == nil && wasMissing {
 		_ = os.Remove(filepath.Join(stateDir, shutdownFile)) // the unit has started again, so any shutdown was cancelled
 	}
 }

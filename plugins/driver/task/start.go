@@ -29,8 +29,9 @@ const (
 	startPoll    = 5 * time.Millisecond
 	// maxLogBytes is how much of a keeper's log an error may quote.
 	maxLogBytes = 2 << 10
-	// maxKeeperCores is enough to hash and upload a checkpoint. At its start, the Go runtime takes memory for
-	// each core that it may use, which would almost double a keeper's size on a GPU server.
+	// maxKeeperCores caps a keeper's GOMAXPROCS, and is enough to hash and upload a checkpoint. At its start, the Go
+	// runtime allocates memory for each core that it may use. Without the cap, that would almost double a keeper's
+	// size on a GPU server.
 	maxKeeperCores = 16
 )
 
@@ -60,12 +61,12 @@ func (d *Driver) StartTask(ctx context.Context, config plugin.TaskConfig) (start
 	if err := checkPinning(config); err != nil {
 		return started, err
 	}
-	mounts, err := mountsOf(config, d.node().StateDir)
+	mounts, err := mountsOf(config, d.currentConfig().StateDir)
 	if err != nil {
 		return started, err
 	}
 	if err := d.prepareAllocDir(config); err != nil {
-		d.check.afterFailedStart(ctx, d.node().StateDir, d.node().volume(filepath.Dir(config.AllocDir)).Low())
+		d.selfCheck.afterFailedStart(ctx, d.currentConfig().StateDir, d.currentConfig().volume(filepath.Dir(config.AllocDir)).Low())
 		return started, err
 	}
 	alloc := allocdir.Dir(config.AllocDir)
@@ -74,18 +75,18 @@ func (d *Driver) StartTask(ctx context.Context, config plugin.TaskConfig) (start
 		return err
 	})
 	if err != nil && alloc.Guarded() { // Nomad will not call DestroyTask, so clean up here
-		leftover := newTask(config, lane.DirOf(d.node().StateDir, config.ID), process.Ref{}, time.Time{})
+		leftover := newTask(config, lane.DirOf(d.currentConfig().StateDir, config.ID), process.Ref{}, time.Time{})
 		err = errors.Join(err, leftover.destroy(d.log))
 	}
 	return started, err
 }
 
 func (d *Driver) start(ctx context.Context, config plugin.TaskConfig, mounts []lane.Mount) (plugin.Started, error) {
-	node := d.node()
+	node := d.currentConfig()
 	if node.AdvertiseAddr == "" {
 		node.AdvertiseAddr, _ = d.address.find(ctx, node, routeSource)
 	}
-	c, err := laneConfig(config, node.keeper())
+	c, err := laneConfig(config, node.keeperSettings())
 	if err != nil {
 		return plugin.Started{}, err
 	}
@@ -95,12 +96,12 @@ func (d *Driver) start(ctx context.Context, config plugin.TaskConfig, mounts []l
 	c.Disk = laneDisk(config, volume)
 	dir := lane.DirOf(node.StateDir, config.ID)
 	k, err := d.startKeeper(ctx, dir, c)
-	// Check only now, so that either this start sees the shutdown, or drainHost sees the keeper.
+	// Check only after the keeper has started, so that either this start sees the shutdown, or drainHost sees the keeper.
 	if err == nil && announcedShutdown(node.StateDir) != nil {
 		err = errShuttingDown
 	}
 	if err != nil {
-		d.check.afterFailedStart(ctx, node.StateDir, volume.Low())
+		d.selfCheck.afterFailedStart(ctx, node.StateDir, volume.Low())
 		// Nomad will not call DestroyTask, so nothing may be left behind.
 		leftover := &task{id: config.ID, dir: dir, keeper: k.Ref}
 		return plugin.Started{}, errors.Join(fmt.Errorf("start the keeper of lane %s: %w", c.Lane, err), leftover.destroy(d.log))
@@ -202,7 +203,7 @@ func (d *Driver) RecoverTask(_ context.Context, handle plugin.TaskHandle) error 
 		return fmt.Errorf("recover task %s: read the driver's state: %w", handle.Config.ID, err)
 	}
 	if s.Handle {
-		d.handles.Recover(handle.Config, d.node().StateDir, s.StartedAt)
+		d.handles.Recover(handle.Config, d.currentConfig().StateDir, s.StartedAt)
 		return nil
 	}
 	if s.UploadHold {

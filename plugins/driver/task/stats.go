@@ -18,7 +18,7 @@ const minStatsInterval = 100 * time.Millisecond
 
 // TaskStats implements nomadplugin.DriverPlugin.
 func (d *Driver) TaskStats(ctx context.Context, id string, interval time.Duration, report func(plugin.TaskUsage)) error {
-	if h := d.findProcessless(id); h != nil {
+	if h := d.findVirtualTask(id); h != nil {
 		return handleStats(ctx, h, report)
 	}
 	t, err := d.find(id)

@@ -25,14 +25,14 @@ const (
 	retryLimit = time.Second
 	// stopMargin is how long a keeper may take beyond the timeout of a stop.
 	stopMargin = 3 * time.Second
-	// clearTimeout is how long killed processes may take to exit.
-	clearTimeout = 10 * time.Second
-	clearPoll    = 10 * time.Millisecond
+	// killTimeout is how long killed processes may take to exit.
+	killTimeout = 10 * time.Second
+	killPoll    = 10 * time.Millisecond
 	// exitPoll is the first polling interval for a keeper's exit. It is short, because the exit usually takes a few
 	// milliseconds, and the next lane is waiting.
 	exitPoll = time.Millisecond
-	// lingerTimeout limits the wait for a keeper that has recorded its lane's end, and so holds no GPU. A thread that
-	// syncs a file to a hung NFS server cannot be killed.
+	// lingerTimeout limits the wait for a keeper that has recorded its lane's end, and so holds no GPU. Such a keeper
+	// may never exit, because a thread that syncs a file to a hung NFS server cannot be killed.
 	lingerTimeout = time.Second
 )
 
@@ -94,7 +94,7 @@ func (t *task) wait(ctx context.Context) (lane.Exit, error) {
 		}
 		if exit, ok := t.exited(); ok {
 			if t.wasLost() {
-				return exit, errors.Join(t.clear(), t.dir.RemoveSharedMemory())
+				return exit, errors.Join(t.killLeftovers(), t.dir.RemoveSharedMemory())
 			}
 			return exit, nil
 		}
@@ -112,22 +112,22 @@ func (t *task) wasLost() bool {
 
 // follow passes the lane's events on until it has ended or ctx ends.
 func (t *task) follow(ctx context.Context, put func(plugin.TaskEvent)) {
-	last := 0
-	each := func(e lane.Event) {
-		if e.Sequence <= last {
+	lastSequence := 0
+	forward := func(e lane.Event) {
+		if e.Sequence <= lastSequence {
 			return
 		}
-		last = e.Sequence
+		lastSequence = e.Sequence
 		put(plugin.TaskEvent{TaskID: t.id, AllocID: t.allocID, TaskName: t.name, At: e.At, Message: e.Message})
 	}
 	for delays := retry.Exponential(retryFirst, retryLimit); ; {
-		err := t.dir.Follow(ctx, each)
+		err := t.dir.Follow(ctx, forward)
 		if ctx.Err() != nil {
 			return
 		}
 		if exit, ok := t.exited(); ok {
 			for _, e := range exit.Events {
-				each(e)
+				forward(e)
 			}
 			return
 		}
@@ -140,7 +140,7 @@ func (t *task) follow(ctx context.Context, put func(plugin.TaskEvent)) {
 	}
 }
 
-// stop requests the keeper to end the lane, and kills the lane if the keeper does not.
+// stop asks the keeper to end the lane, and kills the lane if the keeper does not.
 func (t *task) stop(ctx context.Context, timeout time.Duration, signal string) error {
 	if _, ok := t.exited(); ok {
 		return nil
@@ -157,7 +157,7 @@ func (t *task) stop(ctx context.Context, timeout time.Duration, signal string) e
 	if killErr := t.kill(); killErr != nil {
 		return errors.Join(err, killErr)
 	}
-	return t.clear()
+	return t.killLeftovers()
 }
 
 // kill ends the keeper, and with it the ranks.
@@ -165,9 +165,9 @@ func (t *task) kill() error {
 	if err := t.keeper.Signal(syscall.SIGKILL); err != nil && !errors.Is(err, os.ErrProcessDone) && !errors.Is(err, syscall.ESRCH) {
 		return fmt.Errorf("kill the keeper, process %d: %w", t.keeper.PID, err)
 	}
-	deadline := time.Now().Add(clearTimeout)
+	deadline := time.Now().Add(killTimeout)
 	linger := time.Now().Add(lingerTimeout)
-	for delays := retry.Exponential(exitPoll, clearPoll); t.keeper.Alive(); {
+	for delays := retry.Exponential(exitPoll, killPoll); t.keeper.Alive(); {
 		if _, err := t.dir.Exit(); err == nil && time.Now().After(linger) {
 			return nil
 		}
@@ -179,14 +179,14 @@ func (t *task) kill() error {
 	return nil
 }
 
-// clear kills every process that a dead keeper left: those in its cgroup, and those that still have the lane's
-// variable in their environment.
-func (t *task) clear() error {
+// killLeftovers kills every process that a dead keeper left: those in its cgroup, and those that still have the
+// lane's variable in their environment.
+func (t *task) killLeftovers() error {
 	k, err := t.dir.Keeper()
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	deadline := time.Now().Add(clearTimeout)
+	deadline := time.Now().Add(killTimeout)
 	for {
 		pids, err := k.Group.PIDs()
 		if err != nil {
@@ -211,7 +211,7 @@ func (t *task) clear() error {
 		if err != nil {
 			return err
 		}
-		time.Sleep(clearPoll)
+		time.Sleep(killPoll)
 	}
 }
 
@@ -222,7 +222,7 @@ func (t *task) destroy(log hclog.Logger) error {
 			return err
 		}
 	}
-	if err := t.clear(); err != nil {
+	if err := t.killLeftovers(); err != nil {
 		return err
 	}
 	t.purge(log)

@@ -31,14 +31,14 @@ var laneVariables = []string{"NOMAD_META_gangd_lane", "NOMAD_META_GANGD_LANE"}
 var taskSchema = func() *schema.Spec {
 	fields := schema.Fields{"handle": handleSchema(), taskconfig.AwaitUploads: schema.Attr(taskconfig.AwaitUploads, "bool", false)}
 	for _, a := range taskconfig.Attributes {
-		fields[a.Name] = attribute(a)
+		fields[a.Name] = attributeSchema(a)
 	}
 	return schema.Object(fields)
 }()
 
-// attribute returns the schema of one attribute. No attribute is required, because a handle needs none of them.
-// Settings validates the attributes of a lane.
-func attribute(a taskconfig.Attribute) *schema.Spec {
+// attributeSchema returns the schema of one attribute. No attribute is required, because a handle needs none of them.
+// taskconfig.Config.Settings validates the attributes of a lane.
+func attributeSchema(a taskconfig.Attribute) *schema.Spec {
 	switch a.Kind {
 	case taskconfig.KindList:
 		return schema.Attr(a.Name, "list(string)", false)
@@ -64,7 +64,7 @@ func cpuShares(r plugin.LinuxResources) int64 {
 // laneConfig builds a keeper's configuration from the task that Nomad passed to the driver. Its error names every
 // invalid field.
 func laneConfig(task plugin.TaskConfig, node lane.Node) (lane.Config, error) {
-	own, err := laneBlock(task)
+	block, err := decodeLaneConfig(task)
 	if err != nil {
 		return lane.Config{}, fmt.Errorf("config: %w", err)
 	}
@@ -72,14 +72,14 @@ func laneConfig(task plugin.TaskConfig, node lane.Node) (lane.Config, error) {
 	c := lane.Config{
 		TaskID: task.ID, TaskName: task.Name, AllocID: task.AllocID, JobID: task.JobID, Namespace: task.Namespace, NodeID: task.NodeID,
 		TaskDir: task.TaskDir(), User: task.User,
-		AllocDir: allocdir.Dir(task.AllocDir), RunAsTenant: own.RunAs == taskconfig.RunAsTenant,
-		Processes: own.Processes, Protocol: own.Protocol, VisibleDevices: own.VisibleDevices,
+		AllocDir: allocdir.Dir(task.AllocDir), RunAsTenant: block.RunAs == taskconfig.RunAsTenant,
+		Processes: block.Processes, Protocol: block.Protocol, VisibleDevices: block.VisibleDevices,
 		MemoryBytes: memoryLimit(task.Resources), OOMScoreAdj: linux.OOMScoreAdj,
-		NoNUMA:     own.NUMA == taskconfig.NUMAOff,
+		NoNUMA:     block.NUMA == taskconfig.NUMAOff,
 		CPU:        lane.CPU{Cores: linux.CPUSet, Cgroup: linux.CPUSetCgroup, Fraction: linux.CPUFraction, Shares: cpuShares(linux)},
 		StdoutPath: task.StdoutPath, StderrPath: task.StderrPath, Node: node,
 	}
-	c.RunAsService = own.RunAs == taskconfig.RunAsService && os.Geteuid() == 0
+	c.RunAsService = block.RunAs == taskconfig.RunAsService && os.Geteuid() == 0
 	c.Env = make(map[string]string)
 	maps.Copy(c.Env, task.Env)
 	if c.RunAsTenant || c.RunAsService {
@@ -87,12 +87,12 @@ func laneConfig(task plugin.TaskConfig, node lane.Node) (lane.Config, error) {
 	} else {
 		setUserEnv(c.Env, task.User, c.TaskDir)
 	}
-	settings, invalid := own.Settings()
+	settings, invalid := block.Settings()
 	if c.RunAsTenant || settings.Overrides != nil {
 		dropAgentSecrets(c.Env)
 	}
 	maps.Copy(c.Env, task.DeviceEnv)
-	maps.Copy(c.Env, own.Env)
+	maps.Copy(c.Env, block.Env)
 	var errs []error
 	check := func(field string, err error) {
 		if err != nil {
@@ -103,13 +103,13 @@ func laneConfig(task plugin.TaskConfig, node lane.Node) (lane.Config, error) {
 	check("meta.gangd_lane", err)
 	c.GPUs, err = gpusOf(task.DeviceEnv, task.Env)
 	check("device", err)
-	if _, own := c.Env[ncclAdapters]; !own {
+	if _, isSet := c.Env[ncclAdapters]; !isSet {
 		if adapters := adaptersOf(c.GPUs, node.Rails); adapters != "" {
 			c.Env[ncclAdapters] = adapters
 		}
 	}
-	if own.Command != "" {
-		check(setProgram(&c, own))
+	if block.Command != "" {
+		check(setProgram(&c, block))
 	}
 	for _, f := range invalid {
 		check("config."+f.Attribute, errors.New(f.Problem))

@@ -219,8 +219,8 @@ func TestNodeConfig_PassesGangdAddressesToKeepers(t *testing.T) {
 	want.Ports.Last = 61099
 	want.MaxProcessesPerGPU = 16384
 	want.IMEXChannels = map[string]int{"acme": 1, "zeta/lab": 2}
-	if err != nil || !reflect.DeepEqual(c.keeper(), want) {
-		t.Errorf("keepers are told %+v, %v", c.keeper(), err)
+	if err != nil || !reflect.DeepEqual(c.keeperSettings(), want) {
+		t.Errorf("keepers are told %+v, %v", c.keeperSettings(), err)
 	}
 }
 

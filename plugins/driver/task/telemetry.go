@@ -16,7 +16,7 @@ const sampleLifetime = time.Second
 // startSampling samples the GPUs in its own goroutine, so that a hung NVML delays no heartbeat.
 func (d *Driver) startSampling(ctx context.Context, c nodeConfig, uuids []string) <-chan *linkpb.GpuSamples {
 	samples := make(chan *linkpb.GpuSamples)
-	config := c.gpus()
+	config := c.gpuConfig()
 	config.Log = d.log
 	go func() {
 		for delays := retry.Exponential(inventoryFirst, inventoryLimit); ; {
@@ -60,7 +60,7 @@ func sampleGPUs(ctx context.Context, library *gpu.Library, uuids []string, state
 }
 
 func samplesReport(uuids []string, read map[string]gpu.Sample, window time.Duration) *linkpb.GpuSamples {
-	known := func(value int) *uint32 {
+	optional := func(value int) *uint32 {
 		if value == gpu.Unknown {
 			return nil
 		}
@@ -70,7 +70,7 @@ func samplesReport(uuids []string, read map[string]gpu.Sample, window time.Durat
 	for _, uuid := range uuids {
 		if s, ok := read[uuid]; ok {
 			report.Gpus = append(report.Gpus, &linkpb.GpuSample{
-				Uuid: uuid, BusyPercent: known(s.BusyPercent), MemoryUsedMib: known(s.UsedMiB), Celsius: known(s.Celsius), Watts: known(s.Watts),
+				Uuid: uuid, BusyPercent: optional(s.BusyPercent), MemoryUsedMib: optional(s.UsedMiB), Celsius: optional(s.Celsius), Watts: optional(s.Watts),
 			})
 		}
 	}

@@ -21,10 +21,10 @@ func hasUploads(stateDir string) bool { return spool.Pending(stateDir) || spool.
 // lingerPoll is how soon a closed lane's task ends after the node's uploads, or after Nomad has stopped it.
 const lingerPoll = 50 * time.Millisecond
 
-// outlastUploads keeps the task of a closed lane running while the node has uploads, so that a drain waits
-// for them. The leader stops the lane's job as soon as a gang needs its GPUs, or a job holds the node.
-func (d *Driver) outlastUploads(ctx context.Context, t *task) error {
-	for d.uploads.Load() && !t.stopRequested.Load() && spool.HasRuns(d.node().StateDir) {
+// waitForUploads keeps the task of a closed lane running while the node has uploads, so that a drain waits for them.
+// The leader stops the lane's job as soon as a gang needs its GPUs, or another job keeps the node in use.
+func (d *Driver) waitForUploads(ctx context.Context, t *task) error {
+	for d.uploaderRunning.Load() && !t.stopRequested.Load() && spool.HasRuns(d.currentConfig().StateDir) {
 		if err := retry.Sleep(ctx, lingerPoll); err != nil {
 			return err
 		}
@@ -36,7 +36,7 @@ func (d *Driver) outlastUploads(ctx context.Context, t *task) error {
 // change makes Nomad evaluate all jobs of the node, so the attribute stays true while lanes run.
 func (d *Driver) reportUploads(ctx context.Context, fingerprint plugin.Fingerprint, report func(plugin.Fingerprint)) error {
 	for uploading := false; ; {
-		state := d.node().StateDir
+		state := d.currentConfig().StateDir
 		uploading = uploading && d.runsLanes() || hasUploads(state)
 		fingerprint.Attributes = maps.Clone(fingerprint.Attributes)
 		fingerprint.Attributes[taskconfig.UploadingAttribute] = plugin.BoolAttribute(uploading)
@@ -68,38 +68,38 @@ func isUploadHold(config plugin.TaskConfig) bool {
 }
 
 func (d *Driver) startUploadHold(config plugin.TaskConfig, at time.Time) (plugin.Started, error) {
-	g := &uploadHold{driver: d, status: plugin.TaskStatus{ID: config.ID, Name: config.Name, State: plugin.TaskRunning, StartedAt: at}}
-	g.running, g.end = context.WithCancel(context.Background())
-	if _, known := d.holds.LoadOrStore(config.ID, g); !known {
-		go g.awaitUploads()
+	hold := &uploadHold{driver: d, status: plugin.TaskStatus{ID: config.ID, Name: config.Name, State: plugin.TaskRunning, StartedAt: at}}
+	hold.running, hold.end = context.WithCancel(context.Background())
+	if _, known := d.uploadHolds.LoadOrStore(config.ID, hold); !known {
+		go hold.awaitUploads()
 	}
 	state, err := json.Marshal(driverState{UploadHold: true, StartedAt: at})
 	return plugin.Started{Version: stateVersion, State: state}, err
 }
 
-func (g *uploadHold) Wait(ctx context.Context) (plugin.ExitResult, error) {
+func (hold *uploadHold) Wait(ctx context.Context) (plugin.ExitResult, error) {
 	select {
-	case <-g.running.Done():
+	case <-hold.running.Done():
 		return plugin.ExitResult{}, nil
 	case <-ctx.Done():
 		return plugin.ExitResult{}, ctx.Err()
 	}
 }
 
-func (g *uploadHold) Stop(context.Context) { g.end() }
+func (hold *uploadHold) Stop(context.Context) { hold.end() }
 
-func (g *uploadHold) awaitUploads() {
-	defer g.end()
-	for hasUploads(g.driver.node().StateDir) {
-		if retry.Sleep(g.running, uploadPoll) != nil {
+func (hold *uploadHold) awaitUploads() {
+	defer hold.end()
+	for hasUploads(hold.driver.currentConfig().StateDir) {
+		if retry.Sleep(hold.running, uploadPoll) != nil {
 			return
 		}
 	}
 }
 
-func (g *uploadHold) Status() plugin.TaskStatus {
-	status := g.status
-	if g.running.Err() != nil {
+func (hold *uploadHold) Status() plugin.TaskStatus {
+	status := hold.status
+	if hold.running.Err() != nil {
 		status.State = plugin.TaskExited
 	}
 	return status

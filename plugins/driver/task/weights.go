@@ -36,14 +36,14 @@ func (d *Driver) startCache(ctx context.Context, c nodeConfig) *transfer.Node {
 	return node
 }
 
-// peerHost returns advertise_addr or its default. It refuses a guess, because the peer server
-// keeps its address until the driver restarts.
+// peerHost returns advertise_addr or its default. It returns an error while the default is only a guess, because the
+// weights server keeps its address until the driver restarts.
 func (d *Driver) peerHost(ctx context.Context, c nodeConfig) (string, error) {
 	if c.AdvertiseAddr != "" {
 		return c.AdvertiseAddr, nil
 	}
-	address, guess := d.address.find(ctx, c, routeSource)
-	if guess {
+	address, isGuess := d.address.find(ctx, c, routeSource)
+	if isGuess {
 		return "", errors.New("the default address is unknown until a gangd agent is found in Consul")
 	}
 	return address, nil

@@ -12,12 +12,14 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// Bindings returns the binding of each rank, given the PCI addresses of its GPUs. usable is the set of CPUs that this
-// process may run on.
+// Bindings returns the CPU and memory binding of each rank, given the PCI addresses of each rank's GPUs. usable is
+// the set of CPUs that this process may run on.
 //
-// A rank is bound only if its NUMA nodes have as many of the lane's CPUs as the ranks on those nodes requested. If
-// the lane reserves no cores, it must also have at least half of those nodes' CPUs. Nomad reserves cores without
-// regard to GPUs, so binding could otherwise leave several ranks with one core.
+// Nomad reserves cores without regard to GPUs, so binding could leave several ranks with one core. A rank is
+// therefore bound only if both of these hold:
+//
+//   - The lane has at least as many CPUs on the rank's NUMA nodes as the ranks there requested.
+//   - The lane reserves cores, or it may use at least half of those nodes' CPUs.
 func (s Sysfs) Bindings(ranks [][]string, cpu lane.CPU, usable cpuset.CPUSet) []process.Binding {
 	bindings := make([]process.Binding, len(ranks))
 	dir := filepath.Join(string(s), "devices/system/node")
@@ -31,24 +33,24 @@ func (s Sysfs) Bindings(ranks [][]string, cpu lane.CPU, usable cpuset.CPUSet) []
 		nodes[i] = s.nodesOf(gpus)
 	}
 	cpusNear := s.cpusNear()
-	for i, own := range nodes {
+	for i, rankNodes := range nodes {
 		cpus := cpuset.New()
 		sharing := 0
-		complete := own.IsSubsetOf(withMemory)
-		for _, node := range own.List() {
-			all := cpusNear[node]
-			local := all.Intersection(allowed)
-			crowded := cpu.Cores == "" && 2*local.Size() < all.Intersection(usable).Size()
+		complete := rankNodes.IsSubsetOf(withMemory)
+		for _, node := range rankNodes.List() {
+			nodeCPUs := cpusNear[node]
+			local := nodeCPUs.Intersection(allowed)
+			crowded := cpu.Cores == "" && 2*local.Size() < nodeCPUs.Intersection(usable).Size()
 			cpus = cpus.Union(local)
 			complete = complete && !local.IsEmpty() && !crowded
 		}
 		for _, other := range nodes {
-			if other.Equals(own) {
+			if other.Equals(rankNodes) {
 				sharing++
 			}
 		}
 		if complete && !cpus.IsEmpty() && cpus.Size() >= requested*sharing/len(ranks) {
-			bindings[i] = process.Binding{CPUs: cpus, Nodes: own}
+			bindings[i] = process.Binding{CPUs: cpus, Nodes: rankNodes}
 		}
 	}
 	return bindings
@@ -60,21 +62,21 @@ func (s Sysfs) cpusNear() map[int]cpuset.CPUSet {
 	system := filepath.Join(string(s), "devices/system")
 	hasGPU := s.nodesWithGPUs()
 	near := make(map[int]cpuset.CPUSet)
-	with := make(map[string][]int)
-	without := make(map[string][]int)
+	gpuNodes := make(map[string][]int)
+	otherNodes := make(map[string][]int)
 	for _, node := range parseList(readText(system, "node/has_cpu")).List() {
 		near[node] = parseList(readText(system, fmt.Sprint("node/node", node), "cpulist"))
 		if near[node].IsEmpty() {
 			continue
 		}
 		if socket := readText(system, fmt.Sprint("cpu/cpu", near[node].List()[0]), "topology/physical_package_id"); hasGPU[node] {
-			with[socket] = append(with[socket], node)
+			gpuNodes[socket] = append(gpuNodes[socket], node)
 		} else if socket != "" && socket != "-1" {
-			without[socket] = append(without[socket], node)
+			otherNodes[socket] = append(otherNodes[socket], node)
 		}
 	}
-	for socket, takers := range with {
-		for i, node := range without[socket] {
+	for socket, takers := range gpuNodes {
+		for i, node := range otherNodes[socket] {
 			taker := takers[i%len(takers)]
 			near[taker] = near[taker].Union(near[node])
 		}

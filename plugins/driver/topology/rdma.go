@@ -46,23 +46,25 @@ func (s Sysfs) Adapters() Adapters {
 		ports, _ := os.ReadDir(filepath.Join(dir, "ports"))
 		for _, p := range ports {
 			number, err := strconv.ParseUint(p.Name(), 10, 16)
-			at := filepath.Join(dir, "ports", p.Name())
-			if err != nil || readText(at, "state") != "4: ACTIVE" {
+			portDir := filepath.Join(dir, "ports", p.Name())
+			if err != nil || readText(portDir, "state") != "4: ACTIVE" {
 				continue
 			}
-			rate, _, _ := strings.Cut(readText(at, "rate"), " ") // "400 Gb/sec (4X NDR)"
+			rate, _, _ := strings.Cut(readText(portDir, "rate"), " ") // the file holds text such as "400 Gb/sec (4X NDR)"
 			gbps, _ := strconv.ParseFloat(rate, 64)
 			if !(gbps > 0) {
 				gbps = 0
 			}
-			a.ports = append(a.ports, port{d, fmt.Sprintf("%s:%d", entry.Name(), number), readText(at, "link_layer"), gbps})
+			a.ports = append(a.ports, port{d, fmt.Sprintf("%s:%d", entry.Name(), number), readText(portDir, "link_layer"), gbps})
 		}
 	}
 	return a
 }
 
 // Nearest returns the names of the ports nearest to each of the GPUs. It returns none unless every GPU has one.
-func (a Adapters) Nearest(busIDs []string) []string { return names(a.near(busIDs, math.MaxInt)) }
+func (a Adapters) Nearest(busIDs []string) []string {
+	return portNames(a.nearestPorts(busIDs, math.MaxInt))
+}
 
 // ForNCCL returns the names of the ports to which NCCL can be restricted without losing one that it would prefer for
 // these GPUs. It returns none if that is uncertain.
@@ -70,21 +72,24 @@ func (a Adapters) Nearest(busIDs []string) []string { return names(a.near(busIDs
 // NCCL ranks ports by bandwidth before distance, and uses all that are below a GPU's PCIe switch (ncclTopoGetLocal).
 // It cannot mix link layers, and reaches EFA through a plugin that ignores NCCL_IB_HCA.
 func (a Adapters) ForNCCL(busIDs []string) []string {
-	near := a.near(busIDs, 1)
+	near := a.nearestPorts(busIDs, 1)
 	fastest := topRate(a.ports)
 	for _, p := range near {
-		if p.linkLayer != "InfiniBand" && p.linkLayer != "Ethernet" || p.linkLayer != near[0].linkLayer || p.gbps < fastest || p.gbps == 0 {
+		knownLayer := p.linkLayer == "InfiniBand" || p.linkLayer == "Ethernet"
+		slowOrUnknown := p.gbps < fastest || p.gbps == 0
+		if !knownLayer || p.linkLayer != near[0].linkLayer || slowOrUnknown {
 			return nil
 		}
 	}
 	if len(near) > maxNCCLPorts {
 		return nil
 	}
-	return names(near)
+	return portNames(near)
 }
 
-// near returns the fastest of the closest ports of each GPU, in order and without repetition.
-func (a Adapters) near(busIDs []string, maxBridges int) (all []port) {
+// nearestPorts returns the ports that are closest to each GPU, and among those the fastest. The result is in the
+// order of the GPUs, without duplicates.
+func (a Adapters) nearestPorts(busIDs []string, maxBridges int) (all []port) {
 	for _, id := range busIDs {
 		gpu, found := a.sysfs.gpu(id)
 		best := 0
@@ -103,7 +108,7 @@ func (a Adapters) near(busIDs []string, maxBridges int) (all []port) {
 		}
 		fastest := topRate(closest)
 		for _, p := range closest {
-			if p.gbps == fastest && !slices.Contains(names(all), p.name) {
+			if p.gbps == fastest && !slices.Contains(portNames(all), p.name) {
 				all = append(all, p)
 			}
 		}
@@ -111,8 +116,9 @@ func (a Adapters) near(busIDs []string, maxBridges int) (all []port) {
 	return all
 }
 
-// closeness is 0 for unrelated devices, 1 within a NUMA node, and grows with each shared bridge up
-// to maxBridges. A shared root bus means nothing, since a virtual machine may put every device there.
+// closeness rates how near two devices are. It is 0 for unrelated devices, and 1 within a NUMA node. It grows by 1
+// for each bridge that they share, up to maxBridges. A shared root bus does not count, because a virtual machine may
+// put every device there.
 func closeness(a, b device, maxBridges int) int {
 	shared := 0
 	for shared < min(len(a.bridges), len(b.bridges), maxBridges) && a.bridges[shared] == b.bridges[shared] {
@@ -131,7 +137,7 @@ func topRate(ports []port) (gbps float64) {
 	return gbps
 }
 
-func names(ports []port) (all []string) {
+func portNames(ports []port) (all []string) {
 	for _, p := range ports {
 		all = append(all, p.name)
 	}

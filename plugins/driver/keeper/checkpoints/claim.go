@@ -13,11 +13,12 @@ import (
 
 const claimSuffix = ".lock"
 
-// errOtherGang means that another gang uses a named path, as two gangs that resume the same checkpoint may.
+// errOtherGang means that another gang uses a named path. That can happen when two gangs resume from the same checkpoint.
 var errOtherGang = errors.New("another gang uses the path")
 
-// claim is the exclusive right to a named path on this machine. It is a lock on the file PATH.lock, which records the
-// holder. The record survives a killed keeper, and then identifies the owner of the directory at the path.
+// claim is the exclusive right to a named path on this machine. (stable_path.go defines named paths.) It is a lock on
+// the file PATH.lock, which also records the holder. The record survives a killed keeper, and then identifies the
+// owner of the directory at the path.
 type claim struct {
 	path string
 	file *os.File
@@ -48,7 +49,7 @@ func claimedPaths(dir string) (paths []string) {
 	return paths
 }
 
-// claimedBy returns the named path in dir to which the directory of a home was moved, or "".
+// claimedBy returns the named path in dir to which the directory at the given original location was moved, or "".
 func claimedBy(dir string, from home) string {
 	for _, path := range claimedPaths(dir) {
 		if readHolder(path).Home == from {

@@ -21,8 +21,8 @@ const (
 	idleScanInterval = time.Second
 )
 
-// collection performs one Collect: it requests a save if the program has a handler, waits
-// until a save is complete, and uploads it or leaves it on the node.
+// collection performs one machine.Collect action. It signals the program to save if the program has a handler, and
+// waits until a save is complete. It then uploads the save, or leaves it on the node.
 type collection struct {
 	machine.Collect
 	*Dirs
@@ -31,7 +31,7 @@ type collection struct {
 	release  <-chan machine.Release
 	request  saveRequest
 	reported machine.SaveObserved
-	// released is the leader's order, once it has chosen a state of the directories.
+	// released is the leader's order to upload. It is zero until the leader has chosen which state of the directories to save.
 	released machine.Release
 }
 
@@ -41,7 +41,7 @@ func (u *Uploader) Release(a machine.Release) { u.release <- a }
 // Collect starts a collection.
 func (u *Uploader) Collect(ctx context.Context, a machine.Collect, ranks []*process.Child) {
 	u.release = make(chan machine.Release, 1)
-	request := saveRequest{ranks: ranks, order: a, gone: make([]bool, len(ranks)), chosen: machine.CheckpointSettings(u.Lane, a.Run).Chosen}
+	request := saveRequest{ranks: ranks, order: a, hasExited: make([]bool, len(ranks)), explicitSignals: machine.CheckpointSettings(u.Lane, a.Run).Chosen}
 	c := &collection{Collect: a, Dirs: u.dirs.Load(), post: u.Post, log: u.Log, release: u.release, request: request}
 	u.uploads.start(ctx, func(ctx context.Context) {
 		shards := make([]*linkpb.Shard, len(ranks))
@@ -56,8 +56,8 @@ func (u *Uploader) Collect(ctx context.Context, a machine.Collect, ranks []*proc
 }
 
 func (c *collection) run(ctx context.Context, shards []*linkpb.Shard) error {
-	c.collecting.Lock()
-	defer c.collecting.Unlock()
+	c.collectMu.Lock()
+	defer c.collectMu.Unlock()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.node.Dirs) == 0 {
@@ -77,7 +77,7 @@ func (c *collection) run(ctx context.Context, shards []*linkpb.Shard) error {
 
 // scanBusy scans all directories, and describes a file that is being written, if any.
 func (c *collection) scanBusy() (busy string, err error) {
-	c.request.recordExits() // first, so that the files of an exited rank are seen in their final state
+	c.request.recordExits() // must precede the scan, so that the files of an exited rank are seen in their final state
 	now := time.Now()
 	isOpen, err := c.scan(now)
 	if err != nil {
@@ -86,8 +86,9 @@ func (c *collection) scanBusy() (busy string, err error) {
 	return c.node.Busy(now, isOpen), c.node.CheckShared()
 }
 
-// pause reports the status if it has changed, and waits until the next scan is due.
-func (c *collection) pause(ctx context.Context, status machine.SaveObserved) (released bool, err error) {
+// awaitNextScan reports the status if it has changed, and waits until the next scan is due. released is true if the
+// leader has meanwhile ordered the upload.
+func (c *collection) awaitNextScan(ctx context.Context, status machine.SaveObserved) (released bool, err error) {
 	status.Attempt = machine.AttemptOf(c.Run)
 	status.Step = c.Step
 	status.Round = c.Round
@@ -113,10 +114,10 @@ func (c *collection) pause(ctx context.Context, status machine.SaveObserved) (re
 	}
 }
 
-// signal sends the signal to the workers of all ranks, or to none. It first lets an earlier save finish, so that this
-// save is not mistaken for the response to the signal.
+// signal sends the checkpoint signal to the workers of all ranks, or to none. It first waits for any save in progress
+// to finish, so that the earlier save is not mistaken for the response to the signal.
 func (c *collection) signal(ctx context.Context) error {
-	if !c.request.prepare() {
+	if !c.request.chooseSignal() {
 		return nil
 	}
 	for {
@@ -131,7 +132,7 @@ func (c *collection) signal(ctx context.Context) error {
 		if busy == "" {
 			break
 		}
-		if _, err := c.pause(ctx, machine.SaveObserved{Status: savedir.Status{Waiting: busy}}); err != nil {
+		if _, err := c.awaitNextScan(ctx, machine.SaveObserved{Status: savedir.Status{Waiting: busy}}); err != nil {
 			return err
 		}
 	}
@@ -182,7 +183,7 @@ func (c *collection) awaitComplete(ctx context.Context) error {
 		case status.Exited && status.Waiting != "" && !status.Idle:
 			return fmt.Errorf("the program exited before its save was complete: %s", status.Waiting)
 		}
-		released, err = c.pause(ctx, status)
+		released, err = c.awaitNextScan(ctx, status)
 		if err != nil {
 			return err
 		}
@@ -191,7 +192,7 @@ func (c *collection) awaitComplete(ctx context.Context) error {
 
 // status returns the save status of a member whose directories are not busy.
 func (c *collection) status() machine.SaveObserved {
-	s := machine.SaveObserved{Exited: c.request.exited(), Crash: c.request.crash()}
+	s := machine.SaveObserved{Exited: c.request.exited(), Crash: c.request.describeCrash()}
 	s.Status = c.node.Status(savedir.Query{
 		Due: c.request.responseDue(), Ended: c.request.endedAt,
 		Finished: c.request.finished(),

@@ -88,8 +88,9 @@ func (m member) putShards(ctx context.Context, to *blob.Store, point checkpoint.
 	return shards, group.Wait()
 }
 
-// applyRemovals deletes from a merged directory the files that rank 0, which rotates old checkpoints, had deleted as
-// of the last checkpoint. If that fails, the next collection tries again.
+// applyRemovals repeats rank 0's deletions in this member's directory, if the gang has the merged layout. Only rank 0
+// rotates old checkpoints, and the last committed checkpoint lists what it has deleted. If this fails, the next
+// collection tries again.
 func (c *collection) applyRemovals(ctx context.Context) {
 	settings := c.member.Settings
 	if settings.Layout != gang.LayoutMerged || settings.SharedDir != "" || c.member.First == 0 || c.Last || c.CommittedStep <= c.removalsStep {

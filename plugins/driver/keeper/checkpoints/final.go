@@ -14,18 +14,18 @@ import (
 // OutputDirs returns the checkpoint directories, the ranks' temporary directories beside them, and their parents, in
 // which a program may create names such as $GANGD_CHECKPOINT_DIR.zip. The locations are valid after ReturnHome or
 // Purge.
-func (c *Dirs) OutputDirs() []taskdir.OutputDir {
-	if c.member.Settings.SharedDir != "" {
+func (d *Dirs) OutputDirs() []taskdir.OutputDir {
+	if d.member.Settings.SharedDir != "" {
 		return nil // the files stay where they are
 	}
 	var dirs []taskdir.OutputDir
-	for _, rank := range c.member.Dirs() {
-		h := c.member.home(rank)
+	for _, rank := range d.member.Dirs() {
+		h := d.member.home(rank)
 		inParent := func(name string, kind taskdir.DirKind) taskdir.OutputDir {
 			inTask := filepath.Join(h.Run, h.Name, name)
 			return taskdir.OutputDir{
 				Base: h.Task, Name: inTask, Kind: kind, Rank: rank, Suffix: fmt.Sprintf(".rank-%d", rank),
-				Paths: []string{filepath.Join(c.paths[rank], name), filepath.Join(h.Task, inTask)},
+				Paths: []string{filepath.Join(d.paths[rank], name), filepath.Join(h.Task, inTask)},
 			}
 		}
 		saves := inParent(savedir.Base, taskdir.KindCheckpoint)
@@ -40,34 +40,34 @@ func (c *Dirs) OutputDirs() []taskdir.OutputDir {
 
 // ReturnHome ends the tracking of the run's directories, and moves them back into the task directory. The ranks must have ended.
 func (u *Uploader) ReturnHome() error {
-	c := u.dirs.Load()
-	if c == nil {
+	d := u.dirs.Load()
+	if d == nil {
 		return nil
 	}
-	c.stopWatching()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.releasePaths()
+	d.stopWatching()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.releasePaths()
 }
 
 // PlanFinal lists the member's part of the final checkpoint. It must be called after ReturnHome, once the ranks have
 // succeeded and their processes are gone. It returns nil if the directories are empty, and an error if they cannot be
 // stored as a checkpoint.
 func (u *Uploader) PlanFinal() (*checkpoint.PartPlan, error) {
-	c := u.dirs.Load()
-	if c == nil {
+	d := u.dirs.Load()
+	if d == nil {
 		return nil, nil
 	}
-	c.collecting.Lock()
-	defer c.collecting.Unlock()
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	d.collectMu.Lock()
+	defer d.collectMu.Unlock()
+	d.mu.Lock()
+	defer d.mu.Unlock()
 
-	m := c.member
+	m := d.member
 	plan := &checkpoint.PartPlan{First: m.First, Ranks: m.Ranks, World: m.World, Dirs: make(map[int]checkpoint.PlannedDir)}
 	empty := true
 	err := m.accessor.Do(func() error {
-		for _, dir := range c.node.Dirs {
+		for _, dir := range d.node.Dirs {
 			planned, hasFiles, err := dir.PlanFinal(time.Now())
 			if err != nil {
 				return fmt.Errorf("rank %d: %w", dir.Rank, err)

@@ -12,7 +12,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/savedir"
 )
 
-// maxStoredFiles limits how many already uploaded files of a directory the node keeps, and thus the time to link them.
+// maxStoredFiles limits how many already uploaded files of a directory the node keeps for the next attempt. That also
+// limits the time to hard-link them.
 const maxStoredFiles = 4096
 
 // canSaveLocally reports whether the checkpoint files are on the node's disk, as a local save requires.
@@ -47,36 +48,37 @@ func (c *collection) saveLocally(ctx context.Context, snapshots map[int]*savedir
 	return c.localSave.Finish(save)
 }
 
-// discardLocalSave deletes the local save of a stop that was cancelled. The caller holds mu.
-func (c *Dirs) discardLocalSave() {
-	if c.localSave == nil {
+// discardLocalSave deletes the run's local save, if it has one. Such a save is left over when the stop that it was
+// made for was cancelled. The caller holds mu.
+func (d *Dirs) discardLocalSave() {
+	if d.localSave == nil {
 		return
 	}
-	c.closeLocalSave()
-	if err := os.RemoveAll(c.member.lane.AllocDir.LocalSave()); err != nil {
-		c.log.Warn("failed to delete an obsolete local save", "error", err)
+	d.closeLocalSave()
+	if err := os.RemoveAll(d.member.lane.AllocDir.LocalSave()); err != nil {
+		d.log.Warn("failed to delete an obsolete local save", "error", err)
 	}
 }
 
-func (c *Dirs) closeLocalSave() {
-	if c.localSave != nil {
-		c.localSave.Close()
-		c.localSave = nil
+func (d *Dirs) closeLocalSave() {
+	if d.localSave != nil {
+		d.localSave.Close()
+		d.localSave = nil
 	}
 }
 
 // PrepareForResume prepares the files of a run that has not succeeded for spool.Keep: its local save, if any, and the
 // files that are already in the blob store. The ranks must have ended.
 func (u *Uploader) PrepareForResume() error {
-	c := u.dirs.Load()
-	if c == nil || !c.member.canSaveLocally() || !c.member.run.GetResumes() {
+	d := u.dirs.Load()
+	if d == nil || !d.member.canSaveLocally() || !d.member.run.GetResumes() {
 		return nil
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.closeLocalSave()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.closeLocalSave()
 
-	stored, err := localsave.Create(c.member.lane.AllocDir.StoredFiles())
+	stored, err := localsave.Create(d.member.lane.AllocDir.StoredFiles())
 	if errors.Is(err, os.ErrNotExist) {
 		return nil // the run was never registered, or was handed over already
 	}
@@ -84,7 +86,7 @@ func (u *Uploader) PrepareForResume() error {
 		return err
 	}
 	defer stored.Close()
-	for _, dir := range c.node.Dirs {
+	for _, dir := range d.node.Dirs {
 		if err := dir.KeepStored(time.Now(), maxStoredFiles, stored.Link); err != nil {
 			return fmt.Errorf("rank %d: %w", dir.Rank, err)
 		}

@@ -14,13 +14,14 @@ import (
 	"github.com/gangd/gangd/plugins/driver/savedir"
 )
 
-// movedName is the name of two directories: the one for engineSource in an allocation, and the one for named paths
-// beside the allocations.
-const movedName = ".gangd-checkpoints"
+// movedDirName is the name of two directories that hold moved checkpoint directories. One is in an allocation (see
+// engineSource), and the other is beside the allocations (see namedPathsDir).
+const movedDirName = ".gangd-checkpoints"
 
-// parent locates the parent of a rank's checkpoint directory, for taskdir.Open. The directory may have been moved
-// from its home during the run, and stays moved if its keeper is killed. The result is valid only while the keeper
-// lives, because the next attempt on this machine takes over a named path.
+// parent returns the current location of the parent of a rank's checkpoint directory, as arguments for taskdir.Open.
+//
+// The directory may have been moved from its home during the run, and it stays moved if its keeper is killed. The
+// result is valid only while the keeper lives, because the next attempt on this machine takes over a named path.
 func (m member) parent(rank int) (base, name string) {
 	if m.Settings.SharedDir != "" {
 		return m.Settings.SharedDir, filepath.Base(m.run.GetGang())
@@ -37,18 +38,19 @@ func (m member) parent(rank int) (base, name string) {
 // engineSource returns the location of a directory while Docker or Podman mounts it. In NOMAD_TASK_DIR, a rank could
 // replace the directory with a link to any directory of the host.
 func (m member) engineSource(rank int) string {
-	return filepath.Join(string(m.lane.AllocDir), movedName, taskdir.RunName(m.run)+"."+m.home(rank).Name)
+	return filepath.Join(string(m.lane.AllocDir), movedDirName, taskdir.RunName(m.run)+"."+m.home(rank).Name)
 }
 
-// namedPathsDir returns the directory of the named paths, with symbolic links resolved. It is on the allocations'
-// file system, except with an unknown launcher, which restricts it to state_dir. Nodes that share a machine link that
-// entry of their state_dir to one directory.
+// namedPathsDir returns the directory that holds the named paths, with symbolic links resolved.
+//
+// The directory is normally on the allocations' file system. It is in state_dir if the template has an unknown
+// launcher, or if its entry in state_dir is a link. Nodes that share a machine link that entry to one directory.
 func namedPathsDir(c lane.Config) string {
 	dir := lane.CheckpointPaths(c.Node.StateDir)
 	_, err := os.Readlink(dir)
 	unknownLauncher := !c.SeesMounts() && c.LauncherBind() == nil
 	if err != nil && !unknownLauncher {
-		dir = filepath.Join(filepath.Dir(string(c.AllocDir)), movedName)
+		dir = filepath.Join(filepath.Dir(string(c.AllocDir)), movedDirName)
 	}
 	if resolved, err := filepath.EvalSymlinks(dir); err == nil {
 		return resolved
@@ -59,7 +61,7 @@ func namedPathsDir(c lane.Config) string {
 // Purge moves the directories of a closed lane back to their homes. It also frees the named paths of allocations that are gone.
 func Purge(c lane.Config) error {
 	var errs []error
-	sources := filepath.Join(string(c.AllocDir), movedName)
+	sources := filepath.Join(string(c.AllocDir), movedDirName)
 	entries, _ := os.ReadDir(sources) // the directory is missing unless a container engine has run
 	for _, entry := range entries {
 		extension := filepath.Ext(entry.Name())

@@ -5,27 +5,28 @@ import (
 	"time"
 )
 
-// Pause suspends scans until Resume, because the files of frozen ranks would look settled. Once
-// flushed is closed, it also releases the lock on checkpoint_dir, for which a successor waits.
+// Pause suspends scans until Resume, because the unchanging files of frozen ranks would look like a complete save.
+// Once flushed is closed, it also releases the lock on checkpoint_dir, because the gang's next attempt waits for that
+// lock.
 func (u *Uploader) Pause(flushed <-chan struct{}) {
-	c := u.dirs.Load()
-	if c == nil {
+	d := u.dirs.Load()
+	if d == nil {
 		return
 	}
 	began := time.Now()
 	resumed := make(chan struct{})
 	u.resumed = resumed
 	go func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
+		d.mu.Lock()
+		defer d.mu.Unlock()
 		select {
 		case <-flushed:
-			c.flock(syscall.LOCK_UN)
+			d.flock(syscall.LOCK_UN)
 			<-resumed
-			c.flock(syscall.LOCK_SH)
+			d.flock(syscall.LOCK_SH)
 		case <-resumed:
 		}
-		c.node.Skip(time.Since(began))
+		d.node.Skip(time.Since(began))
 	}()
 }
 
@@ -38,8 +39,8 @@ func (u *Uploader) Resume() {
 }
 
 // flock changes the lock on the shared directory. It ignores errors, as takeLock does for a file system without locks.
-func (c *Dirs) flock(how int) {
-	if c.lock != nil {
-		_ = syscall.Flock(int(c.lock.Fd()), how)
+func (d *Dirs) flock(how int) {
+	if d.lock != nil {
+		_ = syscall.Flock(int(d.lock.Fd()), how)
 	}
 }

@@ -27,10 +27,10 @@ import (
 type Restored struct {
 	// Dir holds the files, also after a failure. It is relative to the task directory.
 	Dir      string
-	Resume   *runner.Resume // for a runner
-	plan     savedir.Plan   // for protocol "none"
+	Resume   *runner.Resume // set for a resident runner
+	plan     savedir.Plan   // set for protocol "none"
 	manifest checkpoint.Manifest
-	pathName string // as in checkpoint.Tree
+	pathName string // the checkpoint's checkpoint.Tree.PathName
 }
 
 // Warning describes how the restored files differ from what this member saved, or returns "".
@@ -44,7 +44,7 @@ type member struct {
 	run  *linkpb.Run
 	// accessor is the task's user if the keeper must access the checkpoint_dir as that user, and otherwise nil.
 	accessor *process.Credential
-	// pathName is the NAME of the member's named paths. Only Dirs sets it.
+	// pathName is the NAME in the member's named paths, NAME.rank-N. Only Dirs sets it.
 	pathName string
 }
 
@@ -125,12 +125,15 @@ func loadTrees(ctx context.Context, from *blob.Store, key string, local *localsa
 }
 
 // checkUsable returns an error unless this lane's program could have saved the checkpoint.
-func checkUsable(a machine.Dispatch, m checkpoint.Manifest, trees []checkpoint.Tree, plain bool) error {
+func checkUsable(a machine.Dispatch, m checkpoint.Manifest, trees []checkpoint.Tree, isOrdinaryProgram bool) error {
 	if m.Model != a.Model {
 		return fmt.Errorf("%w: step %d was saved with the model %q, and this runner has loaded %q", checkpoint.ErrUnusable, m.Step, m.Model, a.Model)
 	}
 	files := checkpoint.Files(trees)
-	if len(files) == 0 && !(plain && isExternal(trees)) || slices.ContainsFunc(files, func(f checkpoint.File) bool { return (f.Path != "") != plain }) {
+	empty := len(files) == 0 && !(isOrdinaryProgram && isExternal(trees))
+	// The files of an ordinary program have paths, and the shards of a runner have none.
+	otherProtocol := slices.ContainsFunc(files, func(f checkpoint.File) bool { return (f.Path != "") != isOrdinaryProgram })
+	if empty || otherProtocol {
 		return fmt.Errorf("%w: it is empty, or was saved by a template with a different protocol", checkpoint.ErrUnusable)
 	}
 	return nil

@@ -26,11 +26,11 @@ const (
 
 // saveRequest signals the processes of a member to save, and tracks their exits. Its slices are indexed by local rank.
 type saveRequest struct {
-	ranks []*process.Child
-	order machine.Collect
-	gone  []bool
-	// chosen is the bit set of explicitly configured signals, from taskconfig.Checkpoint.Chosen.
-	chosen uint64
+	ranks     []*process.Child
+	order     machine.Collect
+	hasExited []bool
+	// explicitSignals is the bit set of explicitly configured signals, from taskconfig.Checkpoint.Chosen.
+	explicitSignals uint64
 
 	signal  syscall.Signal // the signal to send
 	workers [][]process.Ref
@@ -42,81 +42,81 @@ type saveRequest struct {
 	endedAt int64
 }
 
-func (q *saveRequest) rank(local int) int { return int(q.order.Run.GetFirstRank()) + local }
+func (r *saveRequest) globalRank(local int) int { return int(r.order.Run.GetFirstRank()) + local }
 
-func (q *saveRequest) recordExits() {
-	for local, child := range q.ranks {
+func (r *saveRequest) recordExits() {
+	for local, child := range r.ranks {
 		exited := child.Exited()
-		if exited && !q.gone[local] && q.state.Signalled {
-			q.endedAt = cmp.Or(q.endedAt, time.Now().UnixMilli())
+		if exited && !r.hasExited[local] && r.state.Signalled {
+			r.endedAt = cmp.Or(r.endedAt, time.Now().UnixMilli())
 		}
-		q.gone[local] = exited
+		r.hasExited[local] = exited
 	}
 }
 
 // exited reports whether the given ranks, or all ranks if none is given, had exited at the last call of recordExits.
-func (q *saveRequest) exited(locals ...int) bool {
+func (r *saveRequest) exited(locals ...int) bool {
 	if len(locals) == 0 {
-		return !slices.Contains(q.gone, false)
+		return !slices.Contains(r.hasExited, false)
 	}
-	return !slices.ContainsFunc(locals, func(local int) bool { return !q.gone[local] })
+	return !slices.ContainsFunc(locals, func(local int) bool { return !r.hasExited[local] })
 }
 
 // findWorkers returns the workers of each rank. It fails unless every worker of every running rank handles the signal.
-func (q *saveRequest) findWorkers(signal syscall.Signal) ([][]process.Ref, error) {
-	q.recordExits()
-	if q.order.Withheld&(1<<signal) != 0 {
+func (r *saveRequest) findWorkers(signal syscall.Signal) ([][]process.Ref, error) {
+	r.recordExits()
+	if r.order.Withheld&(1<<signal) != 0 {
 		return nil, fmt.Errorf("%s killed a rank in an earlier attempt", unix.SignalName(signal))
 	}
 	find := process.Workers
-	if q.chosen&(1<<signal) != 0 {
+	if r.explicitSignals&(1<<signal) != 0 {
 		find = process.WorkersForExplicitSignal
 	}
-	found := make([][]process.Ref, len(q.ranks))
-	for local, child := range q.ranks {
-		if q.gone[local] {
+	found := make([][]process.Ref, len(r.ranks))
+	for local, child := range r.ranks {
+		if r.hasExited[local] {
 			continue
 		}
 		var err error
 		found[local], err = find(child.PID, signal)
 		if err != nil {
-			return nil, fmt.Errorf("rank %d: %w", q.rank(local), err)
+			return nil, fmt.Errorf("rank %d: %w", r.globalRank(local), err)
 		}
 	}
 	return found, nil
 }
 
-// prepare chooses a signal, and reports whether there is one to send.
-func (q *saveRequest) prepare() bool {
-	q.checkedAt = time.Now()
-	for i, signal := range []syscall.Signal{q.order.Signal, q.order.Fallback} {
+// chooseSignal chooses a signal, and reports whether there is one to send.
+func (r *saveRequest) chooseSignal() bool {
+	r.checkedAt = time.Now()
+	for i, signal := range []syscall.Signal{r.order.Signal, r.order.Fallback} {
 		if signal == 0 {
 			continue
 		}
-		if _, err := q.findWorkers(signal); err != nil {
-			q.state.Unhandled = cmp.Or(q.state.Unhandled, err.Error())
+		if _, err := r.findWorkers(signal); err != nil {
+			r.state.Unhandled = cmp.Or(r.state.Unhandled, err.Error())
 			continue
 		}
-		q.signal = signal
-		q.fallback = i > 0
-		q.state = machine.Request{HasHandler: q.order.Passive, Signalled: !q.order.Passive}
+		r.signal = signal
+		r.fallback = i > 0
+		r.state = machine.Request{HasHandler: r.order.Passive, Signalled: !r.order.Passive}
 		break
 	}
-	return q.state.Signalled
+	return r.state.Signalled
 }
 
 // send calls before with each rank's workers, and then signals them.
-func (q *saveRequest) send(before func(workers [][]process.Ref)) (err error) {
-	q.workers, err = q.findWorkers(q.signal)
+func (r *saveRequest) send(before func(workers [][]process.Ref)) (err error) {
+	r.workers, err = r.findWorkers(r.signal)
 	if err != nil {
 		return nil // a peer's signal has meanwhile made the program save and shut down
 	}
-	before(q.workers)
-	q.sentAt = time.Now()
-	for local, workers := range q.workers {
+	before(r.workers)
+	r.sentAt = time.Now()
+	for local, workers := range r.workers {
 		for _, worker := range workers {
-			if err := worker.Signal(q.signal); err != nil && !errors.Is(err, os.ErrProcessDone) {
-				return fmt.Errorf("rank %d: signal process %d: %w", q.rank(local), worker.PID, err)
+			if err := worker.Signal(r.signal); err != nil && !errors.Is(err, os.ErrProcessDone) {
+				return fmt.Errorf("rank %d: signal process %d: %w", r.globalRank(local), worker.PID, err)
 			}
 		}
 	}
@@ -124,52 +124,53 @@ func (q *saveRequest) send(before func(workers [][]process.Ref)) (err error) {
 }
 
 // watchForHandlers checks whether the program has installed its handlers since prepare.
-func (q *saveRequest) watchForHandlers() {
-	if q.state.Unhandled == "" || q.order.Signal == 0 || time.Since(q.checkedAt) < handlerInterval {
+func (r *saveRequest) watchForHandlers() {
+	if r.state.Unhandled == "" || r.order.Signal == 0 || time.Since(r.checkedAt) < handlerInterval {
 		return
 	}
-	q.checkedAt = time.Now()
-	if _, err := q.findWorkers(q.order.Signal); err == nil && !q.exited() {
-		q.state = machine.Request{HasHandler: true}
+	r.checkedAt = time.Now()
+	if _, err := r.findWorkers(r.order.Signal); err == nil && !r.exited() {
+		r.state = machine.Request{HasHandler: true}
 	}
 }
 
 // responseDue reports whether the program may still begin a save in response to the signal.
-func (q *saveRequest) responseDue() bool {
-	declined := q.exited() || q.order.SelfSaving && time.Since(q.sentAt) > fallbackTimeout
-	return q.state.Signalled && !(q.fallback && declined)
+func (r *saveRequest) responseDue() bool {
+	declined := r.exited() || r.order.SelfSaving && time.Since(r.sentAt) > fallbackTimeout
+	return r.state.Signalled && !(r.fallback && declined)
 }
 
 // launcherOutlivingWorker returns a rank that still runs although one of its workers has exited, or -1.
-func (q *saveRequest) launcherOutlivingWorker() int {
-	for local, workers := range q.workers {
-		if !q.gone[local] && len(workers) > 1 && slices.ContainsFunc(workers, func(w process.Ref) bool { return !w.Alive() }) {
-			return q.rank(local)
+func (r *saveRequest) launcherOutlivingWorker() int {
+	for local, workers := range r.workers {
+		if !r.hasExited[local] && len(workers) > 1 && slices.ContainsFunc(workers, func(w process.Ref) bool { return !w.Alive() }) {
+			return r.globalRank(local)
 		}
 	}
 	return -1
 }
 
-// finished reports whether the ranks' exits show that their save is complete. Not every exit does: a program that
-// saves on its own schedule may handle SIGTERM only to exit, and a wrapper may die while its program still runs.
-func (q *saveRequest) finished() bool {
+// finished reports whether the ranks have exited in a way that shows that their save is complete. Not every exit
+// shows that. A program that saves on its own schedule may handle SIGTERM only to exit, and a wrapper may die while
+// its program still runs.
+func (r *saveRequest) finished() bool {
 	abnormal := func(c *process.Child) bool {
 		exit := c.Exit()
-		return exit.Code != 0 && exit.Code != 128+int(q.signal) || exit.Signal != 0 && exit.Signal != syscall.SIGTERM
+		return exit.Code != 0 && exit.Code != 128+int(r.signal) || exit.Signal != 0 && exit.Signal != syscall.SIGTERM
 	}
-	return q.exited() && !(q.fallback && q.order.SelfSaving) && !slices.ContainsFunc(q.ranks, abnormal)
+	return r.exited() && !(r.fallback && r.order.SelfSaving) && !slices.ContainsFunc(r.ranks, abnormal)
 }
 
-// crash describes an exit by an uncaught exception (code 1) or an unexpected signal, or returns "".
-func (q *saveRequest) crash() string {
-	for local, child := range q.ranks {
-		if !q.gone[local] {
+// describeCrash describes an exit by an uncaught exception (code 1) or an unexpected signal, or returns "".
+func (r *saveRequest) describeCrash() string {
+	for local, child := range r.ranks {
+		if !r.hasExited[local] {
 			continue
 		}
 		exit := child.Exit()
 		signal := syscall.Signal(exit.Code - 128) // as shells and process.Exit encode it
-		if exit.Code == 1 || signal > 0 && signal != q.order.Signal && signal != syscall.SIGTERM {
-			return fmt.Sprintf("rank %d %s", q.rank(local), exit)
+		if exit.Code == 1 || signal > 0 && signal != r.order.Signal && signal != syscall.SIGTERM {
+			return fmt.Sprintf("rank %d %s", r.globalRank(local), exit)
 		}
 	}
 	return ""

@@ -76,8 +76,9 @@ func (m member) createSharedDir(fill func(*os.Root) (savedir.Plan, error)) error
 	return errors.Join(shared.Chmod(parent, 0o700), shared.Rename(parent, filepath.Base(m.run.GetGang())))
 }
 
-// lockSharedDir takes and returns the attempt's lock. Member 0, which starts first, waits until no earlier attempt
-// holds its lock. That protects against a keeper that is frozen, and so cannot enforce its lease.
+// lockSharedDir takes and returns the attempt's lock. Member 0 starts first, and waits until no earlier attempt holds
+// a lock. The lock protects against an earlier keeper that is frozen, and so cannot stop its ranks when its lease
+// expires.
 func (m member) lockSharedDir(ctx context.Context, post func(machine.Event)) (*os.File, error) {
 	dir := m.Settings.SharedDir
 	run := m.run

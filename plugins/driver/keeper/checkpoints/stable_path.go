@@ -1,12 +1,13 @@
 package checkpoints
 
-// Lightning and Hugging Face Trainer store the real path of the checkpoint directory in their saves, so
-// that path must not depend on the attempt, and a link is not enough. A rank gets one of two paths:
+// Lightning and Hugging Face Trainer store the real path of the checkpoint directory in their saves. That path must
+// therefore be the same in every attempt, and a symbolic link is not enough. A rank gets one of two paths:
 //
-//   - The fixed path, checkpointMount, if the keeper can mount the directory there for the rank, or
-//     can add that mount to the launcher's arguments.
-//   - Otherwise a named path, NAME.rank-N in namedPathsDir. A keeper that can mount does so there, and
-//     leaves a link for a launcher that does not see the mount. One that cannot moves the directory there.
+//   - The fixed path, checkpointMount. The keeper uses it if it can mount the directory there for the
+//     rank, or can add that mount to the launcher's arguments.
+//   - Otherwise a named path, which is NAME.rank-N in namedPathsDir. If the keeper can create mounts, it
+//     mounts the directory at that path, and leaves a symbolic link for a launcher that does not see the
+//     mount. If it cannot, it moves the directory to that path.
 
 import (
 	"context"
@@ -30,8 +31,8 @@ const checkpointMount = "/run/gangd-rank"
 var canMount = sync.OnceValue(func() bool { return process.OnDisposableThread(process.UnshareMounts) == nil })
 
 // place prepares and returns the path at which a rank will see the parent of its checkpoint directory.
-func (c *Dirs) place(ctx context.Context, rank int, post func(machine.Event)) (string, error) {
-	m := c.member
+func (d *Dirs) place(ctx context.Context, rank int, post func(machine.Event)) (string, error) {
+	m := d.member
 	bind := m.lane.LauncherBind()
 	switch {
 	case canMount() && m.lane.SeesMounts():
@@ -43,9 +44,9 @@ func (c *Dirs) place(ctx context.Context, rank int, post func(machine.Event)) (s
 	case canMount() && bind != nil:
 		return checkpointMount, nil
 	case canMount():
-		return c.linkNamedPath(ctx, rank, post)
+		return d.linkNamedPath(ctx, rank, post)
 	}
-	return c.moveToNamedPath(ctx, rank, post)
+	return d.moveToNamedPath(ctx, rank, post)
 }
 
 func (m member) moveForEngine(rank int) error {
@@ -57,42 +58,42 @@ func (m member) moveForEngine(rank int) error {
 }
 
 // releasePaths undoes place, and returns each directory to its home.
-func (c *Dirs) releasePaths() error {
+func (d *Dirs) releasePaths() error {
 	var errs []error
-	for _, taken := range c.claims {
-		errs = append(errs, taken.release())
+	for _, c := range d.claims {
+		errs = append(errs, c.release())
 	}
-	c.claims = nil
-	for rank := range c.paths {
-		errs = append(errs, c.member.home(rank).moveBack(c.member.engineSource(rank)))
+	d.claims = nil
+	for rank := range d.paths {
+		errs = append(errs, d.member.home(rank).moveBack(d.member.engineSource(rank)))
 	}
 	return errors.Join(errs...)
 }
 
 // linkNamedPath makes the named path a symbolic link. Other lanes see only a link into an allocation that they cannot enter.
-func (c *Dirs) linkNamedPath(ctx context.Context, rank int, post func(machine.Event)) (string, error) {
-	path, err := c.claimNamedPath(ctx, rank, home{}, post)
+func (d *Dirs) linkNamedPath(ctx context.Context, rank int, post func(machine.Event)) (string, error) {
+	path, err := d.claimNamedPath(ctx, rank, home{}, post)
 	if err != nil {
 		return "", err
 	}
 	if err := makeTraversable(path); err != nil {
 		return "", err
 	}
-	c.linked = true
+	d.linked = true
 	link := filepath.Join(path, savedir.ParentName(rank))
-	return link, os.Symlink(filepath.Join(c.member.parent(rank)), link)
+	return link, os.Symlink(filepath.Join(d.member.parent(rank)), link)
 }
 
-func (c *Dirs) moveToNamedPath(ctx context.Context, rank int, post func(machine.Event)) (string, error) {
-	from := c.member.home(rank)
-	path, err := c.claimNamedPath(ctx, rank, from, post)
+func (d *Dirs) moveToNamedPath(ctx context.Context, rank int, post func(machine.Event)) (string, error) {
+	from := d.member.home(rank)
+	path, err := d.claimNamedPath(ctx, rank, from, post)
 	if err != nil {
 		return "", err
 	}
 	err = from.moveTo(path)
 	if errors.Is(err, syscall.EXDEV) {
-		c.log.Warn(EnvDir+" will differ between attempts: put state_dir on the file system of Nomad's allocations", "path", path)
-		return filepath.Join(c.member.parent(rank)), nil
+		d.log.Warn(EnvDir+" will differ between attempts: put state_dir on the file system of Nomad's allocations", "path", path)
+		return filepath.Join(d.member.parent(rank)), nil
 	}
 	if err != nil {
 		return "", err
@@ -102,15 +103,15 @@ func (c *Dirs) moveToNamedPath(ctx context.Context, rank int, post func(machine.
 
 // claimNamedPath claims a rank's named path. It waits for an earlier attempt that still runs on this machine, but
 // never for another gang.
-func (c *Dirs) claimNamedPath(ctx context.Context, rank int, from home, post func(machine.Event)) (string, error) {
-	m := &c.member
+func (d *Dirs) claimNamedPath(ctx context.Context, rank int, from home, post func(machine.Event)) (string, error) {
+	m := &d.member
 	if err := makeTraversable(namedPathsDir(m.lane)); err != nil {
 		return "", err
 	}
-	var taken *claim
+	var claimed *claim
 	take := func() (err error) {
 		path := filepath.Join(namedPathsDir(m.lane), fmt.Sprintf("%s.%s", filepath.Base(m.pathName), savedir.ParentName(rank)))
-		taken, err = takeClaim(path, holder{Gang: m.run.GetGang(), Home: from})
+		claimed, err = takeClaim(path, holder{Gang: m.run.GetGang(), Home: from})
 		return err
 	}
 	err := awaitEarlierAttempts(ctx, m.run, post, take)
@@ -121,8 +122,8 @@ func (c *Dirs) claimNamedPath(ctx context.Context, rank int, from home, post fun
 	if err != nil {
 		return "", err
 	}
-	c.claims = append(c.claims, taken)
-	return taken.path, nil
+	d.claims = append(d.claims, claimed)
+	return claimed.path, nil
 }
 
 // makeTraversable creates a directory that other users can traverse but not list, regardless of the umask.
@@ -134,12 +135,12 @@ func makeTraversable(dir string) error {
 }
 
 // BindInLauncher returns a rank's command, with the mount of its directory if the launcher has an option for that.
-func (c *Dirs) BindInLauncher(argv []string, local int) []string {
-	m := c.member
+func (d *Dirs) BindInLauncher(argv []string, local int) []string {
+	m := d.member
 	bind := m.lane.LauncherBind()
 	if bind == nil || m.Settings.SharedDir != "" {
 		return argv
 	}
 	rank := m.First + local
-	return bind.Insert(argv, filepath.Join(m.parent(rank)), c.paths[m.DirOf(rank)])
+	return bind.Insert(argv, filepath.Join(m.parent(rank)), d.paths[m.DirOf(rank)])
 }

@@ -35,8 +35,8 @@ type Uploader struct {
 	Processes func() []int
 
 	uploads, commits transfers
-	// committing keeps a commit from overlapping the pruning that follows the previous one.
-	committing sync.Mutex
+	// commitMu serializes commits, so that a commit does not overlap the pruning that follows the previous one.
+	commitMu sync.Mutex
 	// dirs is nil unless a program with protocol "none" runs.
 	dirs atomic.Pointer[Dirs]
 	// release lets the latest collection upload. Only the keeper's loop uses the field.
@@ -112,8 +112,8 @@ func storeShard(ctx context.Context, a machine.Upload, rank int, taskDir string)
 }
 
 func (u *Uploader) commit(ctx context.Context, a machine.Commit) error {
-	u.committing.Lock()
-	defer u.committing.Unlock()
+	u.commitMu.Lock()
+	defer u.commitMu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	to, err := blob.Open(ctx, a.Run.GetBlobUrl())
@@ -136,11 +136,11 @@ func (u *Uploader) commit(ctx context.Context, a machine.Commit) error {
 
 // transfers is a group of uploads that are cancelled together.
 type transfers struct {
-	mu      sync.Mutex
-	ctx     context.Context // nil before the first transfer, and after cancelAll
-	cancel  context.CancelFunc
-	running sync.WaitGroup
-	moved   atomic.Int64 // bytes transferred, as a sign of progress
+	mu         sync.Mutex
+	ctx        context.Context // nil before the first transfer, and after cancelAll
+	cancel     context.CancelFunc
+	running    sync.WaitGroup
+	movedBytes atomic.Int64 // bytes transferred, as a sign of progress
 }
 
 // start starts a transfer in the background.
@@ -148,7 +148,7 @@ func (t *transfers) start(ctx context.Context, transfer func(context.Context)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.ctx == nil {
-		t.ctx, t.cancel = context.WithCancel(blob.WithProgress(ctx, &t.moved))
+		t.ctx, t.cancel = context.WithCancel(blob.WithProgress(ctx, &t.movedBytes))
 	}
 	ctx = t.ctx
 	t.running.Go(func() { transfer(ctx) })
@@ -177,7 +177,7 @@ type Progress struct{ Moved, Files, Logs int64 }
 
 // Progress returns the activity counters. It also returns the current run, if that has protocol "none".
 func (u *Uploader) Progress() (Progress, *linkpb.Run) {
-	moved := u.uploads.moved.Load()
+	moved := u.uploads.movedBytes.Load()
 	dirs := u.dirs.Load()
 	if dirs == nil {
 		return Progress{Moved: moved, Files: LocalBytes(u.Lane.TaskDir)}, nil

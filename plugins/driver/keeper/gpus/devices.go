@@ -42,7 +42,7 @@ var sharedDevices = []string{"/dev/infiniband/*", "/dev/gdrdrv", "/dev/nvidia-fs
 // createDevices creates the device files that the ranks cannot create themselves. A program that does not need them
 // still runs, so a failure is only a warning.
 func (h Hook) createDevices(ctx context.Context, c lane.Config, channel int) {
-	if c.Node.MockNode != "" { // the host may have real GPUs, which are not ours
+	if c.Node.MockNode != "" { // the GPUs are simulated, so leave the host's real device files alone
 		return
 	}
 	host := devfiles.Host(h.Root)
@@ -57,10 +57,10 @@ func (h Hook) createDevices(ctx context.Context, c lane.Config, channel int) {
 	}
 }
 
-// confine restricts the ranks to their own GPUs, if the node supports that. more holds glob patterns of additional
-// device files to allow. It returns the set of GPUs that the ranks can open.
-func (h Hook) confine(d *launch.LaneDraft, more []string) launch.GPUView {
-	devices, err := h.devices(d.Lane, more)
+// confine restricts the ranks to their own GPUs, if the node supports that. extraGlobs matches additional device
+// files to allow. It returns the set of GPUs that the ranks can open.
+func (h Hook) confine(d *launch.LaneDraft, extraGlobs []string) launch.GPUView {
+	devices, err := h.devices(d.Lane, extraGlobs)
 	if err == nil {
 		err = h.Group.AllowDevices(devices)
 	}
@@ -85,24 +85,24 @@ func viewOf(devices []cgroup.Device, laneGPUs int) launch.GPUView {
 	return launch.ViewLane
 }
 
-func (h Hook) devices(c lane.Config, more []string) ([]cgroup.Device, error) {
-	gpus, err := h.NVML()
+func (h Hook) devices(c lane.Config, extraGlobs []string) ([]cgroup.Device, error) {
+	nvml, err := h.NVML()
 	if err != nil {
 		return nil, err
 	}
 	minors := make([]int, len(c.GPUs))
 	for i, g := range c.GPUs {
-		minors[i], err = gpus.Minor(g.UUID)
+		minors[i], err = nvml.Minor(g.UUID)
 		if err != nil {
 			return nil, err
 		}
 	}
-	return devicesOf(h.Root, minors, more)
+	return devicesOf(h.Root, minors, extraGlobs)
 }
 
 // devicesOf returns the devices that a lane's ranks may open, given the minor numbers of its GPUs and the glob
 // patterns of additional device files. root is the root of the node's file system.
-func devicesOf(root string, minors []int, more []string) ([]cgroup.Device, error) {
+func devicesOf(root string, minors []int, extraGlobs []string) ([]cgroup.Device, error) {
 	devices := slices.Clone(defaultDevices)
 	if uvm, err := devfiles.Host(root).Major(devfiles.UVM); err == nil {
 		devices = append(devices, cgroup.Device{Major: uvm, Minor: cgroup.AnyMinor})
@@ -115,13 +115,13 @@ func devicesOf(root string, minors []int, more []string) ([]cgroup.Device, error
 		}
 		devices = append(devices, mig...)
 	}
-	for _, pattern := range slices.Concat(sharedDevices, more) {
+	for _, pattern := range slices.Concat(sharedDevices, extraGlobs) {
 		files, err := filepath.Glob(filepath.Join(root, pattern))
 		if err != nil {
 			return nil, fmt.Errorf("look up the devices %s: %w", pattern, err)
 		}
 		for _, file := range files {
-			if d, is := deviceAt(file); is {
+			if d, ok := deviceAt(file); ok {
 				devices = append(devices, d)
 			}
 		}
@@ -149,7 +149,7 @@ func migDevices(root string, minor int) ([]cgroup.Device, error) {
 				return nil, err
 			}
 			for line := range strings.Lines(string(content)) {
-				if value, is := strings.CutPrefix(line, "DeviceFileMinor:"); is {
+				if value, ok := strings.CutPrefix(line, "DeviceFileMinor:"); ok {
 					number, err := strconv.ParseUint(strings.TrimSpace(value), 10, 32)
 					if err != nil {
 						return nil, fmt.Errorf("read the device of a MIG instance in %s: %w", file, err)

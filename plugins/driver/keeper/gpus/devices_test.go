@@ -20,7 +20,7 @@ func fakeNode(t *testing.T, files map[string]string) string {
 	for name, content := range files {
 		path := filepath.Join(root, name)
 		err := os.MkdirAll(filepath.Dir(path), 0o755)
-		if target, is := strings.CutPrefix(content, "link to "); is && err == nil {
+		if target, ok := strings.CutPrefix(content, "link to "); ok && err == nil {
 			err = os.Symlink(target, path)
 		} else if err == nil {
 			err = os.WriteFile(path, []byte(content), 0o600)

@@ -27,7 +27,8 @@ const (
 	freeRecheck = 100 * time.Millisecond
 )
 
-// NVML reports a GPU's processes, the N of its /dev/nvidiaN, and why it is throttled.
+// NVML is the part of NVIDIA's management library that a keeper uses. It reports a GPU's processes, its minor number
+// (the N in /dev/nvidiaN), and why it is throttled.
 type NVML interface {
 	Usage(uuid string) (gpu.Usage, error)
 	Minor(uuid string) (int, error)
@@ -65,7 +66,7 @@ func awaitFree(ctx context.Context, open func() (NVML, error), gpus []lane.GPU) 
 	holders := "NVML is not responding"
 	for {
 		result := make(chan string, 1)
-		go func() { result <- holdersOf(open, gpus) }()
+		go func() { result <- describeHolders(open, gpus) }()
 		select {
 		case holders = <-result:
 			if holders == "" {
@@ -78,15 +79,15 @@ func awaitFree(ctx context.Context, open func() (NVML, error), gpus []lane.GPU) 
 	}
 }
 
-// holdersOf describes why the GPUs are not known to be free, or returns "".
-func holdersOf(open func() (NVML, error), gpus []lane.GPU) string {
-	usage, err := open()
+// describeHolders describes why the GPUs are not known to be free. It returns "" if they are free.
+func describeHolders(open func() (NVML, error), gpus []lane.GPU) string {
+	nvml, err := open()
 	if err != nil {
 		return fmt.Sprintf("NVML process query failed: %v", err)
 	}
 	var holders []string
 	for _, g := range gpus {
-		u, err := usage.Usage(g.UUID)
+		u, err := nvml.Usage(g.UUID)
 		if err != nil {
 			holders = append(holders, fmt.Sprintf("failed to query GPU %d (%s): %v", g.Index, g.UUID, err))
 			continue
@@ -104,17 +105,17 @@ func holdersOf(open func() (NVML, error), gpus []lane.GPU) string {
 // awaitEarlierLanes waits until earlier lanes on these GPUs have left no GPU memory and no processes, including
 // processes that do not use the GPUs yet.
 func (h Hook) awaitEarlierLanes(ctx context.Context, d *launch.LaneDraft) error {
-	limit := time.Now().Add(freeTimeout)
+	deadline := time.Now().Add(freeTimeout)
 	for {
-		left, err := leftoverProcesses(d.LaneDir, d.Lane.GPUs)
+		leftovers, err := leftoverProcesses(d.LaneDir, d.Lane.GPUs)
 		if err != nil {
 			d.Log.Warn("failed to check for leftover processes of earlier lanes", "error", err)
 		}
-		if left == "" {
+		if leftovers == "" {
 			return awaitFree(ctx, h.NVML, d.Lane.GPUs)
 		}
-		if time.Now().After(limit) {
-			return fmt.Errorf("%w after %v: %s", machine.ErrGPUsNotFree, freeTimeout, left)
+		if time.Now().After(deadline) {
+			return fmt.Errorf("%w after %v: %s", machine.ErrGPUsNotFree, freeTimeout, leftovers)
 		}
 		if err := retry.Sleep(ctx, freeRecheck); err != nil {
 			return err
@@ -144,7 +145,7 @@ func leftoverProcesses(own lane.Dir, gpus []lane.GPU) (string, error) {
 		if i < 0 {
 			continue
 		}
-		pids, err := ranksOf(dir)
+		pids, err := rankPIDs(dir)
 		if err != nil {
 			return "", err
 		}
@@ -155,8 +156,8 @@ func leftoverProcesses(own lane.Dir, gpus []lane.GPU) (string, error) {
 	return "", nil
 }
 
-// ranksOf returns the processes of another lane's ranks.
-func ranksOf(dir lane.Dir) ([]int, error) {
+// rankPIDs returns the processes of another lane's ranks.
+func rankPIDs(dir lane.Dir) ([]int, error) {
 	k, err := dir.Keeper()
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil // the lane has not started any ranks yet

@@ -44,7 +44,7 @@ func TestHoldersOf_NamesTheProcesses(t *testing.T) {
 			}
 			return gpu.Usage{}, nil
 		})
-		if got := holdersOf(usage.open, twoGPUs); got != c.want {
+		if got := describeHolders(usage.open, twoGPUs); got != c.want {
 			t.Errorf("got %q, want %q", got, c.want)
 		}
 	}
@@ -119,7 +119,7 @@ func TestAwaitFree_FailsWithoutNVML(t *testing.T) {
 	if _, err := open(); err == nil {
 		t.Skip("this machine has an NVIDIA driver")
 	}
-	if got := holdersOf(open, twoGPUs); !strings.Contains(got, "NVML process query failed: opening NVML: ") {
+	if got := describeHolders(open, twoGPUs); !strings.Contains(got, "NVML process query failed: opening NVML: ") {
 		t.Errorf("got %q", got)
 	}
 }

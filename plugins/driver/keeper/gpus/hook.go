@@ -34,18 +34,18 @@ type Hook struct {
 
 func (h *Hook) PrepareLane(ctx context.Context, a machine.Prepare, d *launch.LaneDraft) error {
 	channel := imexChannel(d.Lane, a.For.GetTenant())
-	more := append([]string{devfiles.IMEXChannel(channel)}, d.Lane.Node.Devices...)
+	extraGlobs := append([]string{devfiles.IMEXChannel(channel)}, d.Lane.Node.Devices...)
 	if !a.AfterReset { // the lane keeps its GPUs and cgroup
 		if err := h.awaitEarlierLanes(ctx, d); err != nil {
 			return err
 		}
 		h.createDevices(ctx, d.Lane, channel)
-		h.view = h.confine(d, more)
+		h.view = h.confine(d, extraGlobs)
 		warnOfLimits(d)
 	} else if err := awaitFree(ctx, h.NVML, d.Lane.GPUs); err != nil {
 		return err
 	}
-	if err := h.hideOtherChannels(more); err != nil {
+	if err := h.hideOtherChannels(extraGlobs); err != nil {
 		d.Log.Warn("the ranks can see IMEX channels that they cannot open", "error", err)
 	}
 	d.CgroupView = h.view
@@ -54,7 +54,7 @@ func (h *Hook) PrepareLane(ctx context.Context, a machine.Prepare, d *launch.Lan
 }
 
 func (h Hook) PrepareRun(ctx context.Context, d *launch.RunDraft) error {
-	if d.Lane.Resident() { // its own ranks hold the GPUs
+	if d.Lane.Resident() { // a resident runner's own ranks are using the GPUs
 		return nil
 	}
 	return awaitFree(ctx, h.NVML, d.Lane.GPUs)
@@ -66,7 +66,7 @@ func (h Hook) warnOfReplacedEnv(d *launch.LaneDraft) {
 	for _, name := range slices.Sorted(maps.Keys(env)) {
 		value, set := d.Program.LookupEnv(name)
 		// A task also has the variables of Nomad's own environment, as this process does.
-		if inherited, is := os.LookupEnv(name); set && value != env[name] && (!is || value != inherited) {
+		if inherited, ok := os.LookupEnv(name); set && value != env[name] && (!ok || value != inherited) {
 			h.Warn(fmt.Sprintf("ignoring %s=%s in env: gangd assigns the GPUs, and sets it to %s; the template's visible_devices selects indexes or UUIDs",
 				name, value, env[name]))
 		}
@@ -85,20 +85,20 @@ func warnOfLimits(d *launch.LaneDraft) {
 	if _, err := os.Stat("/dev/infiniband"); err == nil { // only RDMA locks much memory
 		_ = unix.Getrlimit(unix.RLIMIT_MEMLOCK, &locked)
 	}
-	for _, lack := range limitWarnings(sharedMiB, locked.Cur) {
-		d.Log.Warn(lack)
+	for _, warning := range limitWarnings(sharedMiB, locked.Cur) {
+		d.Log.Warn(warning)
 	}
 }
 
 func limitWarnings(sharedMiB, lockedBytes uint64) []string {
-	var all []string
+	var warnings []string
 	if sharedMiB < minSharedMiB {
-		all = append(all, fmt.Sprintf("ranks may run out of shared memory: /dev/shm has %d MiB free, and should have %d; remove stale files, or enlarge it with mount -o remount,size=50%% /dev/shm",
+		warnings = append(warnings, fmt.Sprintf("ranks may run out of shared memory: /dev/shm has %d MiB free, and should have %d; remove stale files, or enlarge it with mount -o remount,size=50%% /dev/shm",
 			sharedMiB, minSharedMiB))
 	}
 	if lockedBytes != unix.RLIM_INFINITY {
-		all = append(all, fmt.Sprintf("ranks may fail to use RDMA: they can lock %d KiB of memory, and the limit could not be raised; set LimitMEMLOCK=infinity for the service that runs Nomad",
+		warnings = append(warnings, fmt.Sprintf("ranks may fail to use RDMA: they can lock %d KiB of memory, and the limit could not be raised; set LimitMEMLOCK=infinity for the service that runs Nomad",
 			lockedBytes>>10))
 	}
-	return all
+	return warnings
 }

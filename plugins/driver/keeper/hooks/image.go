@@ -33,14 +33,15 @@ var (
 	}
 )
 
-// Image mounts the lane's image. If that is the gang's own, it also applies the image's program and user.
+// Image mounts the lane's image. If the gang and not the template chose the image, it also applies the image's
+// program and user.
 type Image struct {
 	Spawner *process.Spawner
 }
 
 func (h Image) PrepareLane(ctx context.Context, a machine.Prepare, d *launch.LaneDraft) error {
-	own := d.Overrides.Image != ""
-	if d.Lane.Container == nil && !own {
+	fromGang := d.Overrides.Image != ""
+	if d.Lane.Container == nil && !fromGang {
 		return nil
 	} else if d.Lane.Container == nil || d.ImageFiles == nil {
 		return fmt.Errorf("%w: the template had no image when the gang was accepted: submit it again", machine.ErrInput)
@@ -56,10 +57,10 @@ func (h Image) PrepareLane(ctx context.Context, a machine.Prepare, d *launch.Lan
 		return fmt.Errorf("image %.12s: %w: %v", d.ImageFiles.Digest, machine.ErrPinUnusable, err)
 	}
 	image := &launch.Image{Env: containerEnv}
-	if c.SIF != nil && !own && !d.Lane.RunAsTenant { // a template's SIF image was built to run with the host's /tmp
+	if c.SIF != nil && !fromGang && !d.Lane.RunAsTenant { // a template's SIF image was built to run with the host's /tmp
 		image.HostDirs = hostTempDirs
 	}
-	if !own {
+	if !fromGang {
 		image.Env = slices.Concat(image.Env, config.Env)
 	} else if config.Tenant != a.For.GetTenant() {
 		return fmt.Errorf("%w: the image belongs to another tenant", machine.ErrInput)
@@ -119,15 +120,15 @@ func readImage(files *cache.Lease, c *container.Config) (config catalog.ImageCon
 // chooseUser applies the job's user, or else the image's. The ranks keep the host user in two cases: if the job names
 // that user, or if an earlier release stored the image without its USER and its files' owners.
 func chooseUser(c *container.Config, image catalog.ImageConfig, job *gang.Jobspec, run *linkpb.Run) error {
-	named := string(cmp.Or(job, &gang.Jobspec{}).User)
+	jobUser := string(cmp.Or(job, &gang.Jobspec{}).User)
 	switch {
-	case named == "" && c.SIF != nil, named != "" && named == run.GetRunAs():
+	case jobUser == "" && c.SIF != nil, jobUser != "" && jobUser == run.GetRunAs():
 		c.Home = cmp.Or(image.Home, "/root")
 	case run.GetSubordinateIds() <= gang.FirstSubordinateID:
 		return errors.New("an earlier release accepted the gang, and cannot apply the image's user: submit it again")
 	default:
 		c.HostUser = false
-		c.User = cmp.Or(named, image.User)
+		c.User = cmp.Or(jobUser, image.User)
 		c.SubordinateIDs = int(run.GetSubordinateIds())
 	}
 	return nil
@@ -180,8 +181,8 @@ func (Containers) PrepareRun(ctx context.Context, d *launch.RunDraft) error {
 	return containerError(&d.LaneDraft, d.CreateContainers(ctx))
 }
 
-// containerError blames an invalid image, command or mount on the gang if the gang chose any of them, and otherwise
-// on the template.
+// containerError decides who is at fault for an invalid image, command or mount. It is the gang if the gang chose any
+// of them, and otherwise the template.
 func containerError(d *launch.LaneDraft, err error) error {
 	switch o := d.Overrides; {
 	case !errors.As(err, new(*container.InputError)):

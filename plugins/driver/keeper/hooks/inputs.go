@@ -60,7 +60,7 @@ func (h Inputs) PrepareRun(ctx context.Context, d *launch.RunDraft) error {
 				err = d.Task.User.Chown(dir, name)
 			}
 			if err != nil {
-				return fmt.Errorf("fetch the input %s: %w", name, blameInput(err))
+				return fmt.Errorf("fetch the input %s: %w", name, markInputError(err))
 			}
 		}
 		return nil
@@ -77,7 +77,7 @@ func fetchFiles(ctx context.Context, run *linkpb.Run, d *launch.LaneDraft) error
 				return err
 			}
 			if err := fetchFile(ctx, store, o.Files[name], dir, name); err != nil {
-				return fmt.Errorf("download file %s: %w", name, blameInput(err))
+				return fmt.Errorf("download file %s: %w", name, markInputError(err))
 			}
 			err := dir.Chmod(name, 0o700) // any file may be the command
 			for ; name != "." && err == nil; name = path.Dir(name) {
@@ -104,14 +104,14 @@ func fetchOutputs(ctx context.Context, run *linkpb.Run, task taskdir.Dir, inputs
 	byPath := make(map[string][]gang.InputPart)
 	for name, parts := range inputs {
 		for _, part := range parts {
-			at := path.Join(name, part.Element)
-			byPath[at] = append(byPath[at], part)
+			inputPath := path.Join(name, part.Element)
+			byPath[inputPath] = append(byPath[inputPath], part)
 		}
 	}
 	return task.Fill(taskdir.RunInputs(run), func(dir *os.Root) error {
-		err := fetchEach(ctx, run, dir, byPath, func(ctx context.Context, store *blob.Store, at string) error {
-			if err := fetchInput(ctx, store, byPath[at], dir, at); err != nil {
-				return fmt.Errorf("download input %s: %w", at, blameInput(err, dirtar.ErrInvalid, tar.ErrHeader, fs.ErrExist))
+		err := fetchEach(ctx, run, dir, byPath, func(ctx context.Context, store *blob.Store, inputPath string) error {
+			if err := fetchInput(ctx, store, byPath[inputPath], dir, inputPath); err != nil {
+				return fmt.Errorf("download input %s: %w", inputPath, markInputError(err, dirtar.ErrInvalid, tar.ErrHeader, fs.ErrExist))
 			}
 			return nil
 		})
@@ -142,21 +142,21 @@ func fetchEach[T any](ctx context.Context, run *linkpb.Run, dir *os.Root, items 
 }
 
 // fetchInput downloads the output of one gang: a single file, or a directory that is merged from parts.
-func fetchInput(ctx context.Context, store *blob.Store, input []gang.InputPart, dir *os.Root, at string) error {
+func fetchInput(ctx context.Context, store *blob.Store, input []gang.InputPart, dir *os.Root, inputPath string) error {
 	if first := input[0]; !first.Directory && first.Source == nil {
-		if err := dir.MkdirAll(path.Dir(at), 0o755); err != nil {
+		if err := dir.MkdirAll(path.Dir(inputPath), 0o755); err != nil {
 			return err
 		}
-		return fetchFile(ctx, store, first.Artifact, dir, at)
+		return fetchFile(ctx, store, first.Artifact, dir, inputPath)
 	}
 	parts, err := outputParts(ctx, store, input)
 	if err != nil {
 		return err
 	}
-	if err := dir.MkdirAll(at, 0o755); err != nil {
+	if err := dir.MkdirAll(inputPath, 0o755); err != nil {
 		return err
 	}
-	into, err := dir.OpenRoot(at)
+	into, err := dir.OpenRoot(inputPath)
 	if err != nil {
 		return err
 	}
@@ -184,9 +184,10 @@ func fetchFile(ctx context.Context, from *blob.Store, a gang.Artifact, into *os.
 	return errors.Join(from.Fetch(ctx, a, f), f.Close())
 }
 
-// blameInput marks the errors that every attempt would get as invalid input: a lost or damaged blob, and the errors in more.
-func blameInput(err error, more ...error) error {
-	for _, permanent := range append(more, blob.ErrNotFound, blob.ErrDamaged) {
+// markInputError wraps err in machine.ErrInput if every attempt would get the same error. That applies to a lost or
+// damaged blob, and to the errors in alsoPermanent.
+func markInputError(err error, alsoPermanent ...error) error {
+	for _, permanent := range append(alsoPermanent, blob.ErrNotFound, blob.ErrDamaged) {
 		if errors.Is(err, permanent) {
 			return fmt.Errorf("%w: %w", machine.ErrInput, err)
 		}

@@ -24,10 +24,10 @@ const tempMount = "/run/gangd-tmp"
 
 var (
 	hostTempDirs = []string{"/tmp", "/var/tmp"}
-	// scratchDirs are in memory on a host, and ordinary programs expect to write to them.
+	// scratchDirs are the host's in-memory directories to which ordinary programs expect to write.
 	scratchDirs = []string{"/dev/shm", "/run/lock", "/run/screen"}
 	// systemDirs belong to the operating system, whose packages create world-writable directories such as /var/crash.
-	// Elsewhere, such a directory is one that an operator has made for jobs.
+	// A world-writable directory elsewhere is assumed to be one that an operator created for jobs.
 	systemDirs = []string{"/dev", "/run", "/var"}
 )
 
@@ -136,8 +136,8 @@ func (h *Isolation) findWorldWritable(d *launch.LaneDraft, a account) ([]string,
 	if d.Lane.Container != nil { // a container sees the other directories only through the binds that it requests
 		roots = []string{"/dev"}
 	}
-	own := []string{tempMount, filepath.Dir(string(d.Lane.AllocDir)), string(d.LaneDir), d.Lane.Checkpoint.SharedDir, a.home}
-	dirs, err := process.WorldWritableDirs(roots, slices.Concat(own, d.Lane.MountTargets(), hostTempDirs, scratchDirs))
+	laneDirs := []string{tempMount, filepath.Dir(string(d.Lane.AllocDir)), string(d.LaneDir), d.Lane.Checkpoint.SharedDir, a.home}
+	dirs, err := process.WorldWritableDirs(roots, slices.Concat(laneDirs, d.Lane.MountTargets(), hostTempDirs, scratchDirs))
 	if err != nil {
 		return nil, fmt.Errorf("find world-writable directories: %w", err)
 	}
@@ -186,8 +186,7 @@ func installation(program string) string {
 type account struct {
 	credential *process.Credential
 	name, home string
-	// missingEntries are the lines that /etc/passwd and /etc/group lack, by file. Apptainer,
-	// Open MPI and getpwuid fail without them.
+	// missingEntries holds the lines that /etc/passwd and /etc/group lack, keyed by file. Apptainer, Open MPI and getpwuid fail without them.
 	missingEntries map[string]string
 }
 
@@ -232,18 +231,18 @@ func findAccount(u gang.UnixUser, name, home string) (account, error) {
 	}
 	uid = a.credential.UID
 	gid = a.credential.GID
-	known, err := user.LookupId(strconv.Itoa(uid))
+	existing, err := user.LookupId(strconv.Itoa(uid))
 	switch {
 	case errors.As(err, new(user.UnknownUserIdError)):
 		a.missingEntries["/etc/passwd"] = fmt.Sprintf("%s:x:%d:%d::%s:/bin/sh", a.name, uid, gid, a.home)
 	case err != nil:
 		return a, err
 	case gang.IsAssignedID(uid):
-		return a, fmt.Errorf("gangd assigned UID %d, which belongs to %s on this node; set the tenant's user in the agent configuration", uid, known.Username)
+		return a, fmt.Errorf("gangd assigned UID %d, which belongs to %s on this node; set the tenant's user in the agent configuration", uid, existing.Username)
 	default:
-		a.name = known.Username
-		if info, err := os.Stat(known.HomeDir); err == nil && info.IsDir() && known.HomeDir != "/" {
-			a.home = known.HomeDir
+		a.name = existing.Username
+		if info, err := os.Stat(existing.HomeDir); err == nil && info.IsDir() && existing.HomeDir != "/" {
+			a.home = existing.HomeDir
 		}
 	}
 	if _, err := user.LookupGroupId(strconv.Itoa(gid)); err != nil {

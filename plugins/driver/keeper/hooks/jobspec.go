@@ -60,8 +60,8 @@ func createJobspecFiles(d *launch.LaneDraft, j *gang.Jobspec) error {
 	return nil
 }
 
-// writeJobspecFile writes as root to a path of the tenant's choice. It therefore follows no link,
-// stays off volumes, and replaces only a file that it has created.
+// writeJobspecFile writes as root to a path that the tenant chose. It therefore follows no symbolic link, refuses
+// paths on volumes, and replaces only a file that it created earlier.
 func writeJobspecFile(d *launch.LaneDraft, file gang.JobspecFile, replace bool) error {
 	if onVolume(d, d.Task.Join(file.Destination)) {
 		return errors.New("the destination is on a volume")

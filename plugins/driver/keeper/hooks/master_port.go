@@ -14,7 +14,7 @@ import (
 // then fails to listen, and gangd retries with another port.
 type MasterPort struct {
 	launch.RunOnly
-	held *portrange.Reservation
+	reservation *portrange.Reservation
 }
 
 func (h *MasterPort) PrepareRun(ctx context.Context, d *launch.RunDraft) (err error) {
@@ -27,18 +27,18 @@ func (h *MasterPort) PrepareRun(ctx context.Context, d *launch.RunDraft) (err er
 		return nil
 	}
 	// The previous port is the last choice, because the ranks of an earlier attempt may still dial it.
-	previous := h.held
-	h.held, err = d.Lane.Node.Ports.Reserve(ctx)
+	previous := h.reservation
+	h.reservation, err = d.Lane.Node.Ports.Reserve(ctx)
 	if previous != nil {
 		previous.Close()
 		if err != nil {
-			h.held, err = d.Lane.Node.Ports.Reserve(ctx)
+			h.reservation, err = d.Lane.Node.Ports.Reserve(ctx)
 		}
 	}
 	if err != nil {
 		return fmt.Errorf("reserve MASTER_PORT: %w", err)
 	}
 	d.MasterAddress = d.Lane.Node.AdvertiseAddress
-	d.MasterPort = uint32(h.held.Port)
+	d.MasterPort = uint32(h.reservation.Port)
 	return nil
 }

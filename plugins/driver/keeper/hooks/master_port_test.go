@@ -20,7 +20,7 @@ func TestReserveMasterPort_LanesShareTheRange(t *testing.T) {
 		if err := h.PrepareRun(t.Context(), d); err != nil {
 			t.Fatal(err)
 		}
-		held := h.held
+		held := h.reservation
 		t.Cleanup(func() { held.Close() })
 		return d.MasterPort
 	}

@@ -35,8 +35,9 @@ const (
 	defaultJoinTimeout = 10 * time.Minute
 )
 
-// MPI writes the host files of a run with protocol "none", and lets mpirun on member 0 use the whole
-// gang. The members disconnect when the run's context ends. On member 0, that lets the others finish.
+// MPI writes the host files of a run with protocol "none", and lets mpirun on member 0 start processes on all
+// members. The members disconnect when the run's context ends. When member 0 disconnects, the other members can
+// finish.
 type MPI struct {
 	launch.RunOnly
 	Spawner *process.Spawner
@@ -132,7 +133,7 @@ func (h MPI) hostMembers(ctx context.Context, d *launch.RunDraft, hosts []string
 	program := d.Task.Local(filepath.Join(rshDir, rsh.Program))
 	setDefaults(d, map[string]string{
 		"GANGD_RSH": program,
-		// Open MPI's daemons on the other members insist on finding an agent, although they use none.
+		// Open MPI's daemons on the other members require a remote shell program to exist, although they never run it.
 		"OMPI_MCA_plm_rsh_agent":         program + ":/bin/false",
 		"OMPI_MCA_plm_rsh_no_tree_spawn": "1",
 		"PRTE_MCA_plm_ssh_agent":         program + ":/bin/false",
@@ -141,7 +142,7 @@ func (h MPI) hostMembers(ctx context.Context, d *launch.RunDraft, hosts []string
 		"HYDRA_LAUNCHER_EXEC":            program,
 	})
 	if !slices.ContainsFunc(hosts, func(host string) bool { return !net.ParseIP(host).IsLoopback() }) {
-		setDefaults(d, map[string]string{"OMPI_MCA_btl_tcp_if_include": "lo"}) // Open MPI 5 refuses the same for its daemons
+		setDefaults(d, map[string]string{"OMPI_MCA_btl_tcp_if_include": "lo"}) // Open MPI 5 refuses the equivalent setting for its daemons
 	}
 	hub, err := rsh.Listen(ctx, d.Lane.Node.AdvertiseAddress, d.Lane.Node.Ports, hosts, cmp.Or(d.Lane.ReadyTimeout, defaultJoinTimeout))
 	if err != nil {
@@ -189,8 +190,8 @@ func installShell(task taskdir.Dir) (net.Listener, error) {
 func (h MPI) joinMemberZero(ctx context.Context, d *launch.RunDraft, hosts []string) {
 	run := d.Run
 	// Open MPI distinguishes nodes by their host names, and would try to share memory with the other lane.
-	if own := hosts[run.GetMember()]; !slices.Contains(run.GetPeers(), own) {
-		if err := h.Spawner.SetHostname(own); err != nil {
+	if hostname := hosts[run.GetMember()]; !slices.Contains(run.GetPeers(), hostname) {
+		if err := h.Spawner.SetHostname(hostname); err != nil {
 			d.Log.Warn("MPI cannot tell this member from others on its host", "error", err)
 		}
 	}

@@ -81,9 +81,9 @@ func overrideProgram(c lane.Config, o *gang.Overrides) (p launch.Program, err er
 	launcher := p.Argv[:c.LauncherLen]
 	command := p.Argv[c.LauncherLen]
 	args := p.Argv[c.LauncherLen+1:]
-	ownArgs := o.Command != "" || o.Args != nil
+	replacesArgs := o.Command != "" || o.Args != nil
 	files := filepath.Join(c.TaskDir, taskdir.Files)
-	if ownArgs {
+	if replacesArgs {
 		command = cmp.Or(o.Command, command)
 		args = o.Args
 	}
@@ -104,7 +104,7 @@ func overrideProgram(c lane.Config, o *gang.Overrides) (p launch.Program, err er
 		return p, nil
 	}
 	maps.Copy(p.Env, o.Env)
-	if ownArgs {
+	if replacesArgs {
 		p.Dir = files
 	}
 	p.Dir = cmp.Or(dir, p.Dir)

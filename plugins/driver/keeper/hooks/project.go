@@ -49,7 +49,7 @@ func fetchProject(ctx context.Context, run *linkpb.Run, d *launch.LaneDraft, dir
 		err = linkAlloc(d, &project)
 	}
 	if err != nil {
-		return fmt.Errorf("download the project: %w", blameInput(err, dirtar.ErrProject, os.ErrExist))
+		return fmt.Errorf("download the project: %w", markInputError(err, dirtar.ErrProject, os.ErrExist))
 	}
 	return nil
 }

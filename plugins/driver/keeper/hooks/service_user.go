@@ -40,7 +40,7 @@ func (h *Isolation) prepareServiceUser(d *launch.LaneDraft) (account, error) {
 	if err != nil {
 		return a, err
 	}
-	// The program is the operator's own, so it may run without the view, as it does with a fixed user.
+	// The program is the operator's own, so it may run even if the isolation fails, as it does with a fixed user.
 	if err := h.Spawner.Cover(view.OpenTo(d.Task.User)); err != nil {
 		d.Log.Warn("the ranks see other allocations, and their user has no name", "error", err)
 		return a, nil

@@ -82,7 +82,8 @@ func (c *Config) Order(local int) runner.Order {
 // RestoreWarning describes how the run's restored files may differ from what it saved, or returns "".
 func (c *Config) RestoreWarning() string { return c.d.Restored.Warning() }
 
-// Started must be called once all ranks have received the run. On member 0, it returns what the other members need to join.
+// StartServing starts the run's background service, if a hook has set one. It must be called once all ranks have
+// received the run. On member 0, it returns what the other members need to join.
 func (c *Config) Started() (masterPort uint32, rshTicket []byte) {
 	if c.d.Serve != nil {
 		go c.d.Serve()
@@ -102,7 +103,8 @@ func (d *RunDraft) command(local int, env map[string]string) process.Command {
 	}
 }
 
-// sharedPaths replaces the allocation directory with AllocMount in each text, if it is mounted. Both paths work.
+// sharedPaths replaces the allocation directory with AllocMount in each text, if that mount exists. The original
+// paths keep working too.
 func (d *RunDraft) sharedPaths(texts ...string) []string {
 	if !d.AllocMounted {
 		return texts
@@ -121,8 +123,8 @@ const maxCommandBytes = 6 << 20
 // sourceAndExec reads the file in $0, and executes the remaining arguments.
 const sourceAndExec = `. "$0" && exec "$@"`
 
-// resolve expands the run variables in a command, and then applies the gang's variables. A reference
-// therefore has gangd's value, even if the program gets another or none.
+// resolve expands the run variables in a command, and then applies the gang's variables. A reference such as ${RANK}
+// therefore expands to gangd's value, even if the gang overrides or removes that variable for the program.
 func (d *RunDraft) resolve(c process.Command, local int) (process.Command, error) {
 	rootByDefault := d.Lane.User == "" && d.Task.User.Privileged()
 	if rootByDefault || d.Lane.RunAsService { // a tenant's code must not run as root or as the service user
@@ -134,33 +136,33 @@ func (d *RunDraft) resolve(c process.Command, local int) (process.Command, error
 	if err != nil {
 		return c, err
 	}
-	own, err := d.gangEnv(c.Env)
+	gangVars, err := d.gangEnv(c.Env)
 	if err != nil {
 		return c, err
 	}
 	c.Env = d.withoutOmitted(c.Env)
 	switch {
 	case d.Image != nil:
-		c.Env = slices.DeleteFunc(d.containerEnv(c.Env, own), isRemoval)
+		c.Env = slices.DeleteFunc(d.containerEnv(c.Env, gangVars), isRemoval)
 		c.Dir = cmp.Or(d.sharedPaths(d.Program.ContainerDir)[0], c.Dir)
 	case len(d.Program.InnerEnv) > 0:
-		return d.passLauncher(c, own, local)
+		return d.passEnvThroughLauncher(c, gangVars, local)
 	default:
-		c.Env = slices.DeleteFunc(envList(envMap(slices.Concat(c.Env, own))), isRemoval)
+		c.Env = slices.DeleteFunc(envList(envMap(slices.Concat(c.Env, gangVars))), isRemoval)
 	}
 	return c, nil
 }
 
 // gangEnv returns the gang's variables that override those in env, which supplies the values of run variables.
 func (d *RunDraft) gangEnv(env []string) ([]string, error) {
-	own := d.Program.InnerEnv
-	if len(own) == 0 && !d.Lane.Resident() { // env already has the gang's other variables
-		own = d.Overrides.TorchrunEnviron()
+	gangVars := d.Program.InnerEnv
+	if len(gangVars) == 0 && !d.Lane.Resident() { // env already has the gang's other variables
+		gangVars = d.Overrides.TorchrunEnviron()
 	}
-	if len(own) == 0 {
+	if len(gangVars) == 0 {
 		return nil, nil
 	}
-	expanded, err := expandCommand(process.Command{Argv: own, Env: env})
+	expanded, err := expandCommand(process.Command{Argv: gangVars, Env: env})
 	if err != nil {
 		return nil, err
 	}
@@ -173,9 +175,10 @@ func (d *RunDraft) gangEnv(env []string) ([]string, error) {
 	return expanded.Argv, nil
 }
 
-// passLauncher delivers the gang's variables to the program behind a launcher, through a file in NOMAD_TASK_DIR.
-// Arguments would show in the process list, and the gang must not control the launcher's own environment.
-func (d *RunDraft) passLauncher(c process.Command, env []string, local int) (process.Command, error) {
+// passEnvThroughLauncher delivers the gang's variables to the program behind a launcher, through a file in
+// NOMAD_TASK_DIR. Arguments would show in the process list, and the gang must not control the launcher's own
+// environment.
+func (d *RunDraft) passEnvThroughLauncher(c process.Command, env []string, local int) (process.Command, error) {
 	var script strings.Builder
 	for _, variable := range env {
 		if isRemoval(variable) {

@@ -29,12 +29,12 @@ type Image struct {
 // CreateContainers creates a container for each rank.
 func (d *RunDraft) CreateContainers(ctx context.Context) error {
 	for local := range d.Lane.Ranks() {
-		more := d.rankEnv(local)
-		command, err := d.resolve(d.command(local, more), local)
+		rankVars := d.rankEnv(local)
+		command, err := d.resolve(d.command(local, rankVars), local)
 		if err != nil {
 			return err
 		}
-		spec := d.containerSpec(more)
+		spec := d.containerSpec(rankVars)
 		spec.Dir = command.Dir
 		spec.Program = command.Argv[0]
 		spec.SearchPath = envMap(command.Env)["PATH"]
@@ -113,18 +113,19 @@ func (d *LaneDraft) MountsAt(path string) bool {
 	return slices.ContainsFunc(d.volumeBinds(), func(b container.Bind) bool { return b.Target == path })
 }
 
-// mountOrder orders the binds of a container. It puts gangd's directories before the volumes, so that no mount point
-// is created in a volume. A directory that a read-only volume would cover at its own path is mounted again, to stay
-// writable. Parents come first.
-func mountOrder(own, volumes []container.Bind) []container.Bind {
-	covered := slices.DeleteFunc(slices.Clone(own), func(dir container.Bind) bool {
+// mountOrder returns the binds of a container in the order in which they must be mounted. gangd's directories come
+// before the volumes, so that no mount point is created in a volume. If a read-only volume would cover one of gangd's
+// directories, that directory is mounted again, so that it stays writable. Parent directories come before their
+// children.
+func mountOrder(gangdDirs, volumes []container.Bind) []container.Bind {
+	covered := slices.DeleteFunc(slices.Clone(gangdDirs), func(dir container.Bind) bool {
 		return !slices.ContainsFunc(volumes, func(v container.Bind) bool {
 			return v.ReadOnly && filepath.Clean(v.Source) == v.Target && strings.HasPrefix(dir.Target+"/", v.Target+"/")
 		})
 	})
 	volumes = slices.Concat(volumes, covered)
 	slices.SortStableFunc(volumes, func(a, b container.Bind) int { return cmp.Compare(a.Target, b.Target) })
-	return slices.Concat(own, volumes)
+	return slices.Concat(gangdDirs, volumes)
 }
 
 // BindSource returns the host path of a jobspec's bind mount.
@@ -149,7 +150,9 @@ func (d *LaneDraft) ConfiguredContainerEnv() map[string]string {
 func (d *RunDraft) containerEnv(laneEnv, gangEnv []string) []string {
 	env := envMap(laneEnv)
 	maps.DeleteFunc(env, func(name, value string) bool {
-		return slices.Contains(d.Lane.Container.HostEnv, name) && value == d.Lane.Env[name] || d.Image.ManyUsers && (name == "USER" || name == "LOGNAME")
+		inherited := slices.Contains(d.Lane.Container.HostEnv, name) && value == d.Lane.Env[name]
+		namesHostUser := d.Image.ManyUsers && (name == "USER" || name == "LOGNAME")
+		return inherited || namesHostUser
 	})
 	env["HOME"] = d.sharedPaths(d.Image.Home())[0]
 	return envList(envMap(slices.Concat(d.Image.Env, envList(env), gangEnv)))

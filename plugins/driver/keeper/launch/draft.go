@@ -46,7 +46,7 @@ type LaneDraft struct {
 	TempDirs     []string // the host's temporary directories that the lane has private versions of
 	HiddenDirs   []string // the host's directories that the lane must not see
 	CgroupView   GPUView
-	Localities   map[int]Locality // by local rank
+	Localities   map[int]Locality // keyed by local rank
 
 	hostInterface string // the interface with the node's advertised address
 }

@@ -27,7 +27,7 @@ func (d *RunDraft) Environ(local int) map[string]string {
 
 // env merges a rank's variables, from the lowest precedence to the highest. As with torchrun, every
 // rank sees all GPUs of its lane, and LOCAL_RANK selects one.
-func (d *RunDraft) env(local int, more map[string]string) map[string]string {
+func (d *RunDraft) env(local int, rankVars map[string]string) map[string]string {
 	identity := map[string]string{
 		"LOCAL_RANK":          strconv.Itoa(local),
 		"LOCAL_WORLD_SIZE":    strconv.Itoa(d.Lane.Ranks()),
@@ -39,7 +39,7 @@ func (d *RunDraft) env(local int, more map[string]string) map[string]string {
 		identity["GANGD_STOP_TIMEOUT_MS"] = fmt.Sprint(d.Lane.StopTimeout.Milliseconds())
 	}
 	env := d.defaultEnv()
-	for _, layer := range []map[string]string{d.IsolationEnv, d.Localities[local].Env, d.Program.Env, identity, d.fixedEnv(), d.ModelEnv, more} {
+	for _, layer := range []map[string]string{d.IsolationEnv, d.Localities[local].Env, d.Program.Env, identity, d.fixedEnv(), d.ModelEnv, rankVars} {
 		maps.Copy(env, layer)
 	}
 	if d.Overrides.SpawnsWorkers && d.Lane.Ranks() == 1 {
@@ -114,7 +114,7 @@ func (d *RunDraft) rendezvousEnv(run *linkpb.Run, local int, masterAddress strin
 	}
 }
 
-// addPipelineEnv sets the variables of an array element or a dependant.
+// addPipelineEnv sets the variables of a gang that is an array element, or that depends on other gangs.
 func (d *RunDraft) addPipelineEnv(env map[string]string) {
 	if d.Lane.Resident() { // a warm runner would keep the previous gang's values
 		env["GANGD_ARRAY_ID"] = ""

@@ -2,10 +2,11 @@ package launch
 
 import "net"
 
-// glooInterface returns the network interface with the member's address, or "". By itself gloo uses the
-// address of the host name, which many distributions map to loopback. NCCL needs no such help.
+// glooInterface returns the network interface that has the member's address, or "". By default, PyTorch's gloo
+// backend uses the address of the host name, which many distributions map to loopback. NCCL does not have that
+// problem.
 func (d *LaneDraft) glooInterface() string {
-	if d.Lane.Container != nil && d.Overrides.Image == "" { // it would replace a setting in the template's image
+	if d.Lane.Container != nil && d.Overrides.Image == "" { // the variable would override a setting in the template's image
 		return ""
 	}
 	return d.hostInterface
@@ -18,7 +19,7 @@ func interfaceOf(address string) string {
 	for _, i := range interfaces {
 		addresses, _ := i.Addrs()
 		for _, a := range addresses {
-			if own, ok := a.(*net.IPNet); ok && own.IP.Equal(ip) && (ip.IsLoopback() || i.Flags&net.FlagLoopback == 0) {
+			if network, ok := a.(*net.IPNet); ok && network.IP.Equal(ip) && (ip.IsLoopback() || i.Flags&net.FlagLoopback == 0) {
 				return i.Name
 			}
 		}

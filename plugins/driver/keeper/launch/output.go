@@ -32,7 +32,7 @@ func (d *RunDraft) OutputDirs() ([]taskdir.OutputDir, error) {
 
 	compared := slices.Concat(d.CheckpointDirs, d.containerDirs(), d.laneDirs())
 	for _, dir := range compared {
-		if err := record(dir); err != nil {
+		if err := recordBaseline(dir); err != nil {
 			return nil, err
 		}
 	}
@@ -50,8 +50,8 @@ func (d *RunDraft) allocData() taskdir.OutputDir {
 	return data
 }
 
-// record adds a directory's current content to its baseline, if the directory exists and has a baseline.
-func record(dir taskdir.OutputDir) error {
+// recordBaseline adds a directory's current content to its baseline, if the directory exists and has a baseline.
+func recordBaseline(dir taskdir.OutputDir) error {
 	if dir.Baseline == nil {
 		return nil
 	}
@@ -65,19 +65,22 @@ func record(dir taskdir.OutputDir) error {
 	return dir.Baseline.Record(root)
 }
 
-// laneDirs returns the output directories that outlast a run. They are the task directory, in which a Nomad job
-// starts, and its local/, which is the program's home directory and the parent of its project. alloc/ is included for a Nomad job, and for any program that starts there.
+// laneDirs returns the output directories that outlast a run:
+//
+//   - The task directory, in which a Nomad job starts.
+//   - Its local/ directory, which is the program's home directory and the parent of its project.
+//   - alloc/, for a Nomad job and for any program that starts there.
 func (d *RunDraft) laneDirs() []taskdir.OutputDir {
 	task := d.inTask(".", taskdir.KindLane, ".task")
 	task.Paths = slices.DeleteFunc(task.Paths, func(path string) bool { return path == "/" })
 	task.Baseline = d.newBaseline(task, "alloc", "local", "private", "secrets", "tmp")
 
 	home := d.inTask("local", taskdir.KindLane, ".home")
-	var own []string
+	var gangdDirs []string
 	for _, name := range []string{taskdir.Files, taskdir.RunOutput(d.Run), taskdir.RunCheckpoints(d.Run), taskdir.RunInputs(d.Run)} {
-		own = append(own, strings.TrimPrefix(name, "local/"))
+		gangdDirs = append(gangdDirs, strings.TrimPrefix(name, "local/"))
 	}
-	home.Baseline = d.newBaseline(home, own...)
+	home.Baseline = d.newBaseline(home, gangdDirs...)
 	home.Baseline.MarkHome()
 
 	dirs := []taskdir.OutputDir{task, home}

@@ -54,16 +54,16 @@ func (d *RunDraft) tree(task, alloc string) *process.Tree {
 			addInTask(b, filepath.Join(task, b.Target))
 		}
 	}
-	var ofChroot []process.TreeBind
+	var chrootOnly []process.TreeBind
 	if chroot {
 		addInTask(process.TreeBind{Source: alloc}, filepath.Join(task, "alloc"))
-		ofChroot = chrootBinds(task, alloc, d.Overrides.Jobspec.Files)
+		chrootOnly = chrootBinds(task, alloc, d.Overrides.Jobspec.Files)
 	}
 	keep := d.sharedPaths(task, d.Task.Join(taskdir.Output), d.ModelDir, d.IsolationEnv["TMPDIR"], "/proc")
 	if d.Lane.Resident() {
 		keep = append(keep, string(d.LaneDir))
 	}
-	return &process.Tree{Binds: slices.Concat(inTask, ofChroot, atRoot), Own: append([]string{task, alloc}, d.TempDirs...), Keep: keep}
+	return &process.Tree{Binds: slices.Concat(inTask, chrootOnly, atRoot), Own: append([]string{task, alloc}, d.TempDirs...), Keep: keep}
 }
 
 // chrootBinds returns the binds that put a task's directories and templates at the root.

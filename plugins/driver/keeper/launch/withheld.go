@@ -34,6 +34,7 @@ func (d *RunDraft) withholdGivenFiles(dirs []taskdir.OutputDir) {
 // neverRoot reports whether the ranks can never create a file that root owns.
 func (d *RunDraft) neverRoot() bool { return d.Task.User != nil && d.Lane.RanksKeepUser() }
 
+// templateFiles returns the regular files that a job's template blocks have rendered.
 func (d *RunDraft) templateFiles() []fs.FileInfo {
 	var files []fs.FileInfo
 	for _, name := range d.Destinations() {
@@ -44,7 +45,8 @@ func (d *RunDraft) templateFiles() []fs.FileInfo {
 	return files
 }
 
-// privateFiles returns the entries of the task directory that only root may read, if neverRoot does not cover them.
+// privateFiles returns the entries of the task directory that only root may read. It returns nil if neverRoot is
+// true, because all of root's files are then excluded anyway.
 func (d *RunDraft) privateFiles() []fs.FileInfo {
 	if d.Task.User == nil || d.neverRoot() {
 		return nil
@@ -53,7 +55,7 @@ func (d *RunDraft) privateFiles() []fs.FileInfo {
 	for _, dir := range d.laneDirs() {
 		root, err := taskdir.Open(dir.Base, dir.Name)
 		if err != nil {
-			continue // record has already reported the error
+			continue // recordBaseline has already reported the error
 		}
 		_ = dirtar.Walk(root, func(name string, _ fs.DirEntry) (bool, error) {
 			info, err := root.Lstat(name)

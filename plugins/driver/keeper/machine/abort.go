@@ -5,56 +5,58 @@ import (
 	"time"
 )
 
-// abortCause is the source of an aborted run's time limit.
+// abortCause is why a run is being aborted. It decides how the lane closes if the ranks miss the deadline.
 type abortCause int
 
 const (
-	abortForYield  abortCause = iota // a preemption or an error
-	abortForCancel                   // late ranks are killed, but the task does not fail
+	abortForYield  abortCause = iota // a preemption or an error; if the ranks miss the deadline, the task fails
+	abortForCancel                   // a cancellation; if the ranks miss the deadline, they are killed but the task does not fail
 )
 
 // abort tracks a run that ends early while its lane stays open.
 type abort struct {
 	cause      abortCause
-	reason     string
+	message    string
 	limit      time.Duration
 	deadlineAt time.Time
-	stopped    []bool // by local rank
-	// uploadsCancelled is true once the deadline has been extended for cancelled uploads to end.
-	uploadsCancelled bool
+	stopped    []bool // indexed by local rank
+	// extended is true once extendForUploads has moved the deadline. The stopper cancels the uploads at that moment,
+	// and the extra time lets them end.
+	extended bool
 }
 
-func (l *abort) deadline() time.Time { return l.deadlineAt }
+func (a *abort) deadline() time.Time { return a.deadlineAt }
 
-func (l *abort) rankStopped(local int) { l.stopped[local] = true }
+func (a *abort) markStopped(local int) { a.stopped[local] = true }
 
-func (l *abort) stopAll() {
-	for local := range l.stopped {
-		l.stopped[local] = true
+func (a *abort) markAllStopped() {
+	for local := range a.stopped {
+		a.stopped[local] = true
 	}
 }
 
-func (l *abort) allStopped() bool { return !slices.Contains(l.stopped, false) }
+func (a *abort) allStopped() bool { return !slices.Contains(a.stopped, false) }
 
-// cancelWithin applies the time limit of a cancel, unless that is later than the current deadline.
-func (l *abort) cancelWithin(now time.Time, limit time.Duration, reason string) {
-	by := now.Add(limit)
-	if l.uploadsCancelled || by.After(l.deadlineAt) {
+// cancelWithin turns the abort into a cancellation with the given time limit. It does nothing if that would postpone
+// the deadline, or if the deadline has been extended.
+func (a *abort) cancelWithin(now time.Time, limit time.Duration, reason string) {
+	newDeadline := now.Add(limit)
+	if a.extended || newDeadline.After(a.deadlineAt) {
 		return
 	}
-	l.cause = abortForCancel
-	l.reason = reason
-	l.limit = limit
-	l.deadlineAt = by
+	a.cause = abortForCancel
+	a.message = reason
+	a.limit = limit
+	a.deadlineAt = newDeadline
 }
 
-// extendForUploads extends the deadline, at most once, if all ranks have stopped and only the blob store is slow. It
-// reports whether it has done so.
-func (l *abort) extendForUploads(by time.Time) bool {
-	if l.uploadsCancelled || !l.allStopped() {
+// extendForUploads moves the deadline to newDeadline if all ranks have stopped and only the blob store is slow. It
+// does so at most once, and reports whether it did.
+func (a *abort) extendForUploads(newDeadline time.Time) bool {
+	if a.extended || !a.allStopped() {
 		return false
 	}
-	l.uploadsCancelled = true
-	l.deadlineAt = by
+	a.extended = true
+	a.deadlineAt = newDeadline
 	return true
 }

@@ -68,7 +68,7 @@ type (
 	// Store makes the results of a run durable. Its result is a Stored event.
 	Store struct {
 		Run     *linkpb.Run
-		Results []runner.Result // by local rank
+		Results []runner.Result // indexed by local rank
 		Grace   time.Duration   // the grace period of a program that is still running
 	}
 	// CancelRun orders all resident ranks to end a run.
@@ -80,7 +80,7 @@ type (
 	}
 	// Clear removes the files of a run.
 	Clear struct{ Run *linkpb.Run }
-	// LogExit records a withheld failure in the gang's log.
+	// LogExit records a rank's exit in the gang's log, although the exit is not reported to the leader at this point.
 	LogExit struct{ Exited }
 	// Pause freezes all processes of the lane. Terminate kills frozen processes without letting them run again.
 	Pause struct {
@@ -112,7 +112,8 @@ type (
 		Step int
 		// Round is copied into the resulting events.
 		Round int
-		// Signal is the checkpoint signal. Fallback is sent instead if the ranks handle only Fallback. 0 means no signal.
+		// Signal is the checkpoint signal. Fallback is sent instead if the ranks have a handler only for Fallback. 0
+		// means no signal.
 		Signal, Fallback syscall.Signal
 		// Withheld has bit N set if signal N must not be sent.
 		Withheld uint64

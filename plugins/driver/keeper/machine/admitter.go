@@ -20,9 +20,9 @@ type admitter struct {
 	closer    *closer
 }
 
-// admitted prepares a new lane, or prepares an idle lane for another gang. openedFor is nil if the lane just
-// continues as it is.
-func (a *admitter) admitted(openedFor *linkpb.Run) {
+// handleAdmitted prepares a new lane, or prepares an idle lane for another gang. If openedFor is nil, the lane
+// continues unchanged.
+func (a *admitter) handleAdmitted(openedFor *linkpb.Run) {
 	switch {
 	case openedFor == nil:
 	case a.status.isNew():
@@ -40,7 +40,7 @@ func (a *admitter) prepare(openedFor *linkpb.Run) {
 
 func (a *admitter) reuse(next *linkpb.Run) {
 	if !a.status.isVacant() || !fitsAfterReset(a.status.preparedFor(), next) {
-		a.closer.fail(ending{reason: "the lane cannot be reused for gang " + next.GetGang()})
+		a.closer.fail(closeDetails{reason: "the lane cannot be reused for gang " + next.GetGang()})
 		return
 	}
 	a.status.admit(a.clock.Now(), next)
@@ -50,8 +50,8 @@ func (a *admitter) reuse(next *linkpb.Run) {
 	a.out.do(Prepare{For: a.status.preparedFor(), AfterReset: true})
 }
 
-func (a *admitter) refused(reason string) {
-	a.closer.fail(ending{
+func (a *admitter) handleRefused(reason string) {
+	a.closer.fail(closeDetails{
 		outcome: linkpb.Outcome_OUTCOME_CANCELLED,
 		reason:  fmt.Sprintf("gangd refused lane %s: %s", a.settings.name, reason),
 	})
@@ -59,16 +59,16 @@ func (a *admitter) refused(reason string) {
 
 func (a *admitter) timedOut() {
 	reason := fmt.Sprintf("gangd did not admit lane %s within %v; no runner was started", a.settings.name, a.settings.admitTimeout)
-	a.closer.fail(ending{reason: reason})
+	a.closer.fail(closeDetails{reason: reason})
 }
 
-// begin handles the order to run.
-func (a *admitter) begin(order *linkpb.KeeperOrder, run *linkpb.Run) {
+// beginRun handles the leader's order to run.
+func (a *admitter) beginRun(order *linkpb.KeeperOrder, run *linkpb.Run) {
 	if AttemptOf(run) == a.status.lastAttempt() && !a.status.isClosing() { // a new leader has repeated the order
 		a.out.resend()
 		return
 	}
-	if why := a.checkRun(run); why != "" {
+	if why := a.runRefusal(run); why != "" {
 		a.out.refuse(order, why)
 		return
 	}
@@ -80,8 +80,8 @@ func (a *admitter) begin(order *linkpb.KeeperOrder, run *linkpb.Run) {
 	a.out.do(a.readiness.dispatchAction(r.order))
 }
 
-// checkRun returns why the lane cannot begin a run, or "".
-func (a *admitter) checkRun(run *linkpb.Run) string {
+// runRefusal returns why the lane cannot begin a run, or "".
+func (a *admitter) runRefusal(run *linkpb.Run) string {
 	switch {
 	case a.status.isBusy():
 		return fmt.Sprintf("the lane is running %v", a.status.current().attempt())
@@ -94,13 +94,13 @@ func (a *admitter) checkRun(run *linkpb.Run) string {
 	case !a.parking.holdsPins(run):
 		return "the lane holds other versions than the gang is pinned to"
 	}
-	if why := checkSharing(a.status.preparedFor(), run); why != "" {
+	if why := sharingRefusal(a.status.preparedFor(), run); why != "" {
 		return why
 	}
 	if run.GetMember() != 0 && (run.GetMasterAddress() == "" || run.GetMasterPort() == 0) {
 		return "the command has no master address, which all members but the first require"
 	}
-	return checkWorld(run, a.settings.ranks, a.settings.gpusPerRank)
+	return worldMismatch(run, a.settings.ranks, a.settings.gpusPerRank)
 }
 
 // cancel closes the lane of an attempt, whether or not the attempt has started.
@@ -123,8 +123,8 @@ func (a *admitter) preparesFor(attempt runner.Attempt) bool {
 	if a.status.current() != nil || a.status.isClosing() {
 		return false
 	}
-	if w, switching := a.parking.orderedSwitch(); switching {
-		return w.For == attempt
+	if sw, switching := a.parking.orderedSwitch(); switching {
+		return sw.For == attempt
 	}
 	return !a.status.hasRunBefore()
 }
@@ -134,5 +134,5 @@ func (a *admitter) close(order *linkpb.KeeperOrder, c *linkpb.Close) {
 		a.out.refuse(order, fmt.Sprintf("the lane is running %v; cancel that first", a.status.current().attempt()))
 		return
 	}
-	a.closer.close(ending{reason: "closed by gangd: " + c.GetReason()}, syscall.SIGTERM, a.settings.killGrace)
+	a.closer.close(closeDetails{reason: "closed by gangd: " + c.GetReason()}, syscall.SIGTERM, a.settings.killGrace)
 }

@@ -108,7 +108,7 @@ func (c *checkpointer) saveObserved(e SaveObserved) {
 	r.saves.respondWith(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_SaveStatus{SaveStatus: observed}})
 }
 
-func (c *checkpointer) uploaded(e Uploaded) {
+func (c *checkpointer) handleUploaded(e Uploaded) {
 	r := c.status.find(e.Attempt)
 	if r == nil {
 		return
@@ -152,7 +152,7 @@ func (c *checkpointer) commit(order *linkpb.Commit) {
 	}
 }
 
-func (c *checkpointer) committed(e Committed) {
+func (c *checkpointer) handleCommitted(e Committed) {
 	if r := c.status.find(e.Attempt); r != nil {
 		r.saves.commitEnded(e.Step, e.Err)
 		c.finisher.advance(r)

@@ -13,13 +13,13 @@ import (
 type closeCause int
 
 const (
-	closedByKeeper closeCause = iota // because of an order, a signal or a failure of the run
+	closedByKeeper closeCause = iota // the keeper closes the lane because of an order, a signal or a failure of the run
 	closedByNomad
 	closedByRunner // the runner failed outside a run
 )
 
-// ending holds the reason why a lane closes, and its exit status.
-type ending struct {
+// closeDetails holds the reason why a lane closes, and its exit status.
+type closeDetails struct {
 	cause   closeCause
 	outcome linkpb.Outcome // the outcome of the run, if there is one
 	reason  string
@@ -27,7 +27,7 @@ type ending struct {
 }
 
 // describe returns a description of how the run ended.
-func (e *ending) describe() string {
+func (e *closeDetails) describe() string {
 	switch e.outcome {
 	case linkpb.Outcome_OUTCOME_CANCELLED:
 		return "cancelled: " + e.reason
@@ -45,7 +45,7 @@ type closer struct {
 	status   *status
 	parking  *parking
 
-	ending *ending // nil until the lane closes
+	details *closeDetails // nil until the lane closes
 	// inGrace is true between the SIGTERM and the SIGKILL of a cancelled run.
 	inGrace bool
 	// taskStopped is true once Nomad or a signal has stopped the task.
@@ -53,7 +53,7 @@ type closer struct {
 }
 
 // close ends the lane's processes. The reason of the first call is kept. A later call can only shorten the grace period.
-func (c *closer) close(e ending, signal syscall.Signal, grace time.Duration) {
+func (c *closer) close(e closeDetails, signal syscall.Signal, grace time.Duration) {
 	r := c.status.current()
 	if c.status.isPaused() { // the leader deducts the pause from the run time
 		c.out.retain(r.pause.report)
@@ -62,34 +62,36 @@ func (c *closer) close(e ending, signal syscall.Signal, grace time.Duration) {
 		signal = syscall.SIGKILL
 		grace = 0
 	}
-	if c.ending == nil {
+	if c.details == nil {
 		e.reason = Clip(e.reason, MaxMessageBytes)
-		if e.cause == closedByRunner { // otherwise the model is not at fault, and LaneClosed serves as the response to a switch
+		if e.cause == closedByRunner { // with any other cause the model is not at fault, and LaneClosed answers an unfinished switch
 			c.parking.interruptSwitch(e.reason, e.exit.Code)
 		}
-		c.ending = &e
+		c.details = &e
 		c.status.setClosing()
 	}
 	c.out.do(Terminate{Signal: signal, Grace: grace})
 }
 
 // fail kills the lane's processes, and fails its task.
-func (c *closer) fail(e ending) {
+func (c *closer) fail(e closeDetails) {
 	e.exit.Message = Clip(e.reason, MaxMessageBytes)
 	e.exit.Code = cmp.Or(e.exit.Code, 1)
 	c.close(e, syscall.SIGKILL, 0)
 }
 
 // failRunner fails a lane whose runner cannot serve gangs.
-func (c *closer) failRunner(reason string) { c.fail(ending{cause: closedByRunner, reason: reason}) }
+func (c *closer) failRunner(reason string) {
+	c.fail(closeDetails{cause: closedByRunner, reason: reason})
+}
 
 // terminate closes the lane of a cancelled run.
 func (c *closer) terminate(reason string) {
-	e := ending{outcome: linkpb.Outcome_OUTCOME_CANCELLED, reason: reason}
+	e := closeDetails{outcome: linkpb.Outcome_OUTCOME_CANCELLED, reason: reason}
 	grace := c.settings.stopGrace()
 	if grace == 0 {
 		c.close(e, syscall.SIGKILL, 0)
-	} else if c.ending == nil { // a repeated order neither signals again nor shortens the grace
+	} else if c.details == nil { // a repeated order neither signals again nor shortens the grace
 		c.inGrace = true
 		c.close(e, syscall.SIGTERM, grace)
 	}
@@ -103,9 +105,9 @@ func (c *closer) endGrace() {
 	c.out.do(Terminate{Signal: syscall.SIGKILL})
 }
 
-func (c *closer) stopped(e Stopped) {
+func (c *closer) handleStopped(e Stopped) {
 	c.taskStopped = true
-	end := ending{outcome: linkpb.Outcome_OUTCOME_TASK_STOPPED, reason: e.Reason}
+	end := closeDetails{outcome: linkpb.Outcome_OUTCOME_TASK_STOPPED, reason: e.Reason}
 	if e.ByNomad {
 		end.cause = closedByNomad
 	}
@@ -114,17 +116,17 @@ func (c *closer) stopped(e Stopped) {
 
 // wasCancelled reports whether the lane closes because gangd has cancelled its run.
 func (c *closer) wasCancelled() bool {
-	return c.ending != nil && c.ending.outcome == linkpb.Outcome_OUTCOME_CANCELLED
+	return c.details != nil && c.details.outcome == linkpb.Outcome_OUTCOME_CANCELLED
 }
 
 // closesOnRunnerFailure reports whether the lane closes because of its runner, and its task has not been stopped.
 func (c *closer) closesOnRunnerFailure() bool {
-	return c.ending != nil && c.ending.cause == closedByRunner && !c.taskStopped
+	return c.details != nil && c.details.cause == closedByRunner && !c.taskStopped
 }
 
 // processesGone reports the lane's end to gangd, once no process is left.
 func (c *closer) processesGone() {
-	e := c.ending
+	e := c.details
 	if e == nil {
 		return
 	}

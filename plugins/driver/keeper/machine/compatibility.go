@@ -10,8 +10,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/machine/modelset"
 )
 
-// checkSharing returns why a lane that was opened for one run cannot accept another, or "".
-func checkSharing(openedFor, run *linkpb.Run) string {
+// sharingRefusal returns why a lane that was opened for one run cannot accept another, or "".
+func sharingRefusal(openedFor, run *linkpb.Run) string {
 	switch {
 	case openedFor.GetRunAs() != run.GetRunAs():
 		return "the lane runs as another user than the gang"

@@ -46,8 +46,9 @@ func nodeErrorClass(err error) string {
 	return ""
 }
 
-// runnerClass adds a prefix to a runner's error class if that class is reserved for the keeper. Errors of the
-// reserved classes use up no retry, or have their message shown to viewers.
+// runnerClass adds a prefix to a runner's error class if that class is reserved for the keeper. A runner must not use
+// those classes, because their errors either consume no retry, or have their message shown to users with the viewer
+// role.
 func runnerClass(class string) string {
 	switch class {
 	case weights.ErrorClass, gang.ClassGPUsNotFree, gang.ClassMountHung, gang.ClassExit:

@@ -87,7 +87,7 @@ type (
 		Local    int
 		LastLine string
 	}
-	// MemberZeroEnded means that mpirun on member 0 can start nothing more in this lane.
+	// MemberZeroEnded means that member 0 has ended, so that its mpirun can start no more processes in this lane.
 	MemberZeroEnded struct{ Attempt runner.Attempt }
 	// StoreWaiting means that a run's transfer is waiting for the blob store. With a nil Err, it means that the wait is over.
 	StoreWaiting struct {
@@ -161,10 +161,10 @@ type (
 	}
 )
 
-// Request describes whether the program was signalled to save. The zero value means that no signal is configured.
+// Request describes whether the program was signalled to save a checkpoint. The zero value means that no signal is configured.
 type Request struct {
 	Signalled bool
-	// HasHandler is true if the program handles a signal that was not sent.
+	// HasHandler is true if the signal was not sent, but the program has a handler for it.
 	HasHandler bool
 	// Unhandled is the reason why the program cannot be signalled.
 	Unhandled string

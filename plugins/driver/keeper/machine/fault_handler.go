@@ -25,8 +25,8 @@ type faultHandler struct {
 	closer   *closer
 }
 
-// failure handles an error that a rank has reported itself.
-func (h *faultHandler) failure(local int, msg runner.Failure) {
+// handleFailure handles an error that a rank has reported itself.
+func (h *faultHandler) handleFailure(local int, msg runner.Failure) {
 	e := msg.Error
 	e.Class = runnerClass(e.Class)
 	r := h.status.find(msg.Attempt)
@@ -55,7 +55,7 @@ func (h *faultHandler) failedWhileAborting(r *run, local int, e runner.Error) {
 	h.stopper.rankStopped(r, local)
 }
 
-// pinDiscarded closes the lane, regardless of its state.
+// pinDiscarded closes the lane, regardless of its state, because the cache has discarded a damaged file of its model or image.
 func (h *faultHandler) pinDiscarded(err error) {
 	r := h.status.current()
 	switch {
@@ -69,11 +69,11 @@ func (h *faultHandler) pinDiscarded(err error) {
 
 // connectionFailed treats a rank as lost because its connection has failed, or it has violated the protocol.
 func (h *faultHandler) connectionFailed(local int, err error) {
-	how := fmt.Sprintf("lost its runner protocol connection: %v", err)
-	h.rankLost(local, lane.Exit{Code: 1}, how, &linkpb.RankExit{})
+	description := fmt.Sprintf("lost its runner protocol connection: %v", err)
+	h.rankLost(local, lane.Exit{Code: 1}, description, &linkpb.RankExit{})
 }
 
-func (h *faultHandler) exited(e Exited) {
+func (h *faultHandler) handleExited(e Exited) {
 	r := h.status.current()
 	if r != nil {
 		r.recordExit(e.Local)
@@ -81,13 +81,13 @@ func (h *faultHandler) exited(e Exited) {
 	if r != nil && h.withholdExit(r, e) {
 		return
 	}
-	h.handleExit(e, "")
+	h.applyExit(e, "")
 }
 
 // withholdExit ignores or withholds the exit of a worker in a gang that ends with member 0. It reports whether it has done so.
 func (h *faultHandler) withholdExit(r *run, e Exited) bool {
 	switch {
-	case r.order.GetMember() == 0 || r.memberZeroWait() == 0:
+	case r.order.GetMember() == 0 || r.finishTimeout() == 0:
 		return false
 	case r.hasAllResults():
 	case e.Exit == process.Exit{} || e.OutOfMemory || h.respondsToSignal(r, e):
@@ -96,51 +96,51 @@ func (h *faultHandler) withholdExit(r *run, e Exited) bool {
 		r.worker.withholdFailure(h.clock.Now(), e)
 		h.out.do(LogExit{e})
 		r.saves.cancelUploads() // the rank may have left half a save
-		h.out.emit("Rank %d %s; the attempt fails unless member 0 succeeds within %v (finish_timeout)", r.global(e.Local), e.Exit, r.memberZeroWait())
+		h.out.emit("Rank %d %s; the attempt fails unless member 0 succeeds within %v (finish_timeout)", r.globalRank(e.Local), e.Exit, r.finishTimeout())
 	}
 	return true
 }
 
-// releaseFailure reports a withheld failure once the wait is over. The wait is measured by the leader's renewals,
-// because without a leader the keeper cannot learn that member 0 has succeeded.
+// releaseFailure reports a withheld failure once finish_timeout has passed. It measures that time up to the leader's
+// latest lease renewal, because without a leader the keeper cannot learn that member 0 has succeeded.
 func (h *faultHandler) releaseFailure() {
 	r := h.status.current()
 	if r == nil || h.status.isClosing() || r.isAborting() {
 		return
 	}
-	wait := r.memberZeroWait()
+	wait := r.finishTimeout()
 	if e, due := r.worker.releaseFailure(h.contact.LeaderRenewedAt(), wait); due {
-		h.handleExit(e, fmt.Sprintf(", and member 0 was still running %v later (finish_timeout)", wait))
+		h.applyExit(e, fmt.Sprintf(", and member 0 was still running %v later (finish_timeout)", wait))
 	}
 }
 
-func (h *faultHandler) handleExit(e Exited, detail string) {
-	how := h.describeExit(e, detail)
+func (h *faultHandler) applyExit(e Exited, detail string) {
+	description := h.describeExit(e, detail)
 	r := h.status.current()
 	programExited := r != nil && !h.settings.resident && e.Exit.Signal == 0
 	switch {
 	case r != nil && h.respondsToSignal(r, e):
-		h.interrupt(r, e, how)
+		h.interrupt(r, e, description)
 	case programExited && e.Exit.Code == 0:
 		h.finisher.rankSucceeded(r, e.Local)
 	case programExited:
 		// This rank may not be to blame: when one rank of a collective is lost, the others exit like this.
-		h.stopper.failRun(r, e.Local, runner.Error{Class: gang.ClassExit, Retryable: true, Message: how, ExitCode: e.Exit.Code})
+		h.stopper.failRun(r, e.Local, runner.Error{Class: gang.ClassExit, Retryable: true, Message: description, ExitCode: e.Exit.Code})
 	default:
 		exit := lane.Exit{Code: e.Exit.Code, Signal: int(e.Exit.Signal), OutOfMemory: e.OutOfMemory}
-		h.rankLost(e.Local, exit, how, KilledBy(e))
+		h.rankLost(e.Local, exit, description, KilledBy(e))
 	}
 }
 
 func (h *faultHandler) describeExit(e Exited, detail string) string {
-	how := e.Exit.String() + detail
+	description := e.Exit.String() + detail
 	if e.OutOfMemory {
-		how += ", out of memory: " + h.memoryAdvice()
+		description += ", out of memory: " + h.memoryAdvice()
 	}
 	if e.LastLine != "" {
-		how += fmt.Sprintf(" (its last line: %s)", e.LastLine)
+		description += fmt.Sprintf(" (its last line: %s)", e.LastLine)
 	}
-	return how
+	return description
 }
 
 func (h *faultHandler) memoryAdvice() string {
@@ -155,8 +155,8 @@ func (h *faultHandler) respondsToSignal(r *run, e Exited) bool {
 }
 
 // interrupt handles an exit in response to a checkpoint signal. The save continues.
-func (h *faultHandler) interrupt(r *run, e Exited, how string) {
-	message := fmt.Sprintf("rank %d %s after a checkpoint signal", r.global(e.Local), how)
+func (h *faultHandler) interrupt(r *run, e Exited, description string) {
+	message := fmt.Sprintf("rank %d %s after a checkpoint signal", r.globalRank(e.Local), description)
 	signal, mustReport := r.signals.Interrupt(e.Exit)
 	if !mustReport {
 		return
@@ -171,22 +171,22 @@ func (h *faultHandler) interrupt(r *run, e Exited, how string) {
 }
 
 // rankLost closes the lane, which cannot work without the rank. If the rank has done its part of a run, that run ends first.
-func (h *faultHandler) rankLost(local int, exit lane.Exit, how string, report *linkpb.RankExit) {
+func (h *faultHandler) rankLost(local int, exit lane.Exit, description string, report *linkpb.RankExit) {
 	switch r := h.status.current(); {
 	case r == nil:
 		when := "while the lane was idle"
 		if h.status.isLoading() {
 			when = "before the runner was ready"
 		}
-		h.closer.fail(ending{cause: closedByRunner, exit: exit, reason: fmt.Sprintf("rank %d %s %s", local, how, when)})
+		h.closer.fail(closeDetails{cause: closedByRunner, exit: exit, reason: fmt.Sprintf("rank %d %s %s", local, description, when)})
 	case r.hasResult(local):
-		r.retire(local, how+" after its run")
+		r.retire(local, description+" after its run")
 	case r.lostPeers.has(local): // reporting the exit would blame this node for the peer's failure
-		r.retire(local, how+" after it lost a peer")
+		r.retire(local, description+" after it lost a peer")
 	default:
 		h.reportExit(r, local, report)
-		reason := fmt.Sprintf("rank %d %s", r.global(local), how)
-		h.closer.fail(ending{outcome: linkpb.Outcome_OUTCOME_RANK_LOST, exit: exit, reason: reason})
+		reason := fmt.Sprintf("rank %d %s", r.globalRank(local), description)
+		h.closer.fail(closeDetails{outcome: linkpb.Outcome_OUTCOME_RANK_LOST, exit: exit, reason: reason})
 	}
 }
 
@@ -205,14 +205,14 @@ func (h *faultHandler) exitedWhileClosing(e Exited) {
 func (h *faultHandler) reportExit(r *run, local int, report *linkpb.RankExit) {
 	report.Gang = r.order.GetGang()
 	report.Attempt = r.order.GetAttempt()
-	report.Rank = r.global(local)
+	report.Rank = r.globalRank(local)
 	if report.OutOfMemory {
 		report.MemoryAdvice = h.memoryAdvice()
 	}
 	h.out.sendReliably(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_RankExit{RankExit: report}})
 }
 
-// KilledBy returns the report of a rank's exit, without the rank and attempt fields.
+// ExitReport returns the report of a rank's exit, without the rank and attempt fields.
 func KilledBy(e Exited) *linkpb.RankExit {
 	return &linkpb.RankExit{
 		ExitCode:    int32(e.Exit.Code),

@@ -18,7 +18,7 @@ type finisher struct {
 	stopper  *stopper
 }
 
-func (f *finisher) result(r *run, local int, result runner.Result) {
+func (f *finisher) handleResult(r *run, local int, result runner.Result) {
 	if r.isStoring() {
 		return
 	}
@@ -38,9 +38,10 @@ func (f *finisher) result(r *run, local int, result runner.Result) {
 	}
 }
 
-// announceSuccess lets the leader stop the workers without waiting for member 0's remaining processes and files.
+// announceSuccess reports that member 0's ranks have succeeded. The leader can then stop the other members without
+// waiting for member 0's remaining processes and files.
 func (f *finisher) announceSuccess(r *run) {
-	if r.order.GetMember() == 0 && r.memberZeroWait() > 0 {
+	if r.order.GetMember() == 0 && r.finishTimeout() > 0 {
 		done := &linkpb.RunRef{Gang: r.order.GetGang(), Attempt: r.order.GetAttempt()}
 		f.out.sendReliably(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_RanksDone{RanksDone: done}})
 	}
@@ -63,10 +64,10 @@ func (f *finisher) advance(r *run) {
 func (f *finisher) rankSucceeded(r *run, local int) {
 	usesMpirun := len(r.order.GetRshTicket()) > 0
 	if usesMpirun && r.worker.withholdSuccess(local) {
-		f.out.emit("Rank %d has finished; the lane stays open for mpirun until member 0 ends", r.global(local))
+		f.out.emit("Rank %d has finished; the lane stays open for mpirun until member 0 ends", r.globalRank(local))
 		return
 	}
-	f.result(r, local, runner.Result{Attempt: r.attempt()})
+	f.handleResult(r, local, runner.Result{Attempt: r.attempt()})
 }
 
 func (f *finisher) memberZeroEnded(a runner.Attempt) {
@@ -75,11 +76,12 @@ func (f *finisher) memberZeroEnded(a runner.Attempt) {
 		return
 	}
 	for _, local := range r.worker.releaseSuccesses() {
-		f.result(r, local, runner.Result{Attempt: a})
+		f.handleResult(r, local, runner.Result{Attempt: a})
 	}
 }
 
-// complete ends a worker's run as a success. Storing its output stops the ranks first.
+// complete ends the run of a member other than 0 as a success, because member 0 has succeeded. The resulting Store
+// action stops any ranks that still run.
 func (f *finisher) complete(a runner.Attempt) {
 	r := f.status.findLive(a)
 	if r == nil || !r.isInProgress() {
@@ -89,12 +91,12 @@ func (f *finisher) complete(a runner.Attempt) {
 	r.worker.memberZeroSucceeded(f.settings.stopGrace())
 	for local := range f.settings.ranks {
 		if !r.hasResult(local) {
-			f.result(r, local, runner.Result{Attempt: a})
+			f.handleResult(r, local, runner.Result{Attempt: a})
 		}
 	}
 }
 
-func (f *finisher) stored(e Stored) {
+func (f *finisher) handleStored(e Stored) {
 	r := f.status.findLive(e.Attempt)
 	if r == nil || !r.isStoring() {
 		return

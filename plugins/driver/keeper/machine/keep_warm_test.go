@@ -92,7 +92,7 @@ func TestRefusal_OnlyErrorsAboutTheRequest(t *testing.T) {
 		m := orderedLane(t, "", runOf("sea-1", 1))
 		m.Apply(t0, dispatchedOK)
 		reported := m.Apply(t0, RankMessage{0, runner.Failure{Attempt: sea1, Error: e}})[0].(Report).GetError()
-		if kept := m.closer.ending == nil; kept != want || reported.GetRefusal() != want {
+		if kept := m.closer.details == nil; kept != want || reported.GetRefusal() != want {
 			t.Errorf("%+v: kept %t, reported %v", e, kept, reported)
 		}
 	}

@@ -15,42 +15,45 @@ const minLeakBytes = 512 << 20
 type leakDetector struct {
 	runs       int
 	firstBytes uint64 // the memory held after the first run
-	// limitBytes is how much memory the runner may hold in addition to the private copies of its models.
+	// limitBytes is how much memory the runner may hold, not counting its models.
 	limitBytes int64
-	// known lists the models that have run. The first run of each may raise the limit, because it loads its own code
-	// and buffers.
-	known []modelset.Key
+	// modelsRun lists the models that have had a run. The first run of each model may raise the limit, because it
+	// loads that model's code and buffers.
+	modelsRun []modelset.Key
 
 	// The remaining fields are zero unless the lane parks models.
-	active modelset.Key
-	// modelBytes is the size of the models' private copies. The runner is allowed their peak size, since an allocator
-	// may keep freed memory.
+	activeModel modelset.Key
+	// modelBytes is the memory that the models occupy in the ranks' own processes, as opposed to the shared
+	// directories. The limit is raised by the peak of that size, because an allocator may keep freed memory.
 	modelBytes, peakModelBytes int64
-	// inFlux is true during a load or an eviction, whose memory use is unknown.
-	inFlux bool
+	// modelBytesInexact is true during a load or an eviction, when modelBytes is only an estimate.
+	modelBytesInexact bool
 }
 
-func (d *leakDetector) setActiveModel(key modelset.Key) { d.active = key }
+func (d *leakDetector) setActiveModel(key modelset.Key) { d.activeModel = key }
 
 func (d *leakDetector) setModelBytes(bytes int64, exact bool) {
 	d.modelBytes = bytes
 	d.peakModelBytes = max(d.peakModelBytes, bytes)
-	d.inFlux = !exact
+	d.modelBytesInexact = !exact
 }
 
 // afterRun records the memory that the runner holds after a run. It returns why the runner must not get another run, or "".
 func (d *leakDetector) afterRun(heldBytes uint64) string {
 	d.runs++
-	if d.inFlux {
+	if d.modelBytesInexact {
 		return ""
 	}
-	if len(d.known) < modelset.MaxHistory && !slices.Contains(d.known, d.active) {
-		limit := int64(heldBytes+max(heldBytes/2, minLeakBytes)) - d.modelBytes
-		if d.known == nil {
+	firstRunOfModel := !slices.Contains(d.modelsRun, d.activeModel)
+	historyFull := len(d.modelsRun) >= modelset.MaxHistory
+	if firstRunOfModel && !historyFull {
+		allowedGrowth := max(heldBytes/2, minLeakBytes)
+		limit := int64(heldBytes+allowedGrowth) - d.modelBytes
+		if d.modelsRun == nil {
 			d.firstBytes = heldBytes
 			d.limitBytes = limit
 		}
-		d.known = append(d.known, d.active)
+		d.modelsRun = append(d.modelsRun, d.activeModel)
 		d.limitBytes = max(d.limitBytes, limit)
 	}
 	if int64(heldBytes) <= d.limitBytes+d.peakModelBytes {

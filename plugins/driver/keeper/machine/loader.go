@@ -24,7 +24,7 @@ type loader struct {
 	closer    *closer
 }
 
-func (l *loader) prepared(err error) {
+func (l *loader) handlePrepared(err error) {
 	switch {
 	case l.status.isClosing():
 	case err != nil:
@@ -41,10 +41,11 @@ func (l *loader) startFailed(err error) {
 	if errors.Is(err, ErrInput) { // the gang's own overrides are at fault, so it is not retried
 		l.reportStartError(classInput, false, err)
 	}
-	l.closer.fail(ending{cause: closedByRunner, reason: err.Error(), exit: lane.Exit{Code: startExitCode(err)}})
+	l.closer.fail(closeDetails{cause: closedByRunner, reason: err.Error(), exit: lane.Exit{Code: startExitCode(err)}})
 }
 
-// reportNodeError keeps the leader from blaming the gang for a lane that does not start.
+// reportNodeError reports err if the node is to blame for it, so that the leader does not blame the gang for a lane
+// that fails to start.
 func (l *loader) reportNodeError(err error) {
 	if class := nodeErrorClass(err); class != "" {
 		l.reportStartError(class, true, err)
@@ -70,7 +71,7 @@ func (l *loader) rankReady(local int, msg runner.Ready) {
 	if !l.status.isLoading() {
 		return
 	}
-	if l.acceptReady(local, msg) && len(l.readiness.missing()) == 0 {
+	if l.acceptReady(local, msg) && len(l.readiness.missingRanks()) == 0 {
 		l.runnerReady()
 	}
 }
@@ -108,7 +109,7 @@ func (l *loader) readyReport() *linkpb.KeeperReport {
 
 // runnerFailed handles a rank's error that names no attempt.
 func (l *loader) runnerFailed(local int, e runner.Error) {
-	end := ending{
+	end := closeDetails{
 		outcome: linkpb.Outcome_OUTCOME_ERROR,
 		reason:  describeFailure(local, e),
 		exit:    lane.Exit{Code: classExitCode(e.Class)},
@@ -121,8 +122,8 @@ func (l *loader) runnerFailed(local int, e runner.Error) {
 
 // weightsLost closes a lane that has no run, after its cached files were found damaged.
 func (l *loader) weightsLost(err error) {
-	if w, switching := l.parking.orderedSwitch(); switching {
-		l.parking.reportSwitchFailed(w.For, weights.ErrorClass, err.Error(), true)
+	if sw, switching := l.parking.orderedSwitch(); switching {
+		l.parking.reportSwitchFailed(sw.For, weights.ErrorClass, err.Error(), true)
 	} else {
 		l.reportNodeError(err)
 	}
@@ -131,9 +132,9 @@ func (l *loader) weightsLost(err error) {
 
 func (l *loader) timedOut() {
 	limit := l.settings.readyTimeout
-	if w, switching := l.parking.orderedSwitch(); switching {
-		l.closer.failRunner(fmt.Sprintf("model %s was not ready after %v; %s", w.Key.Ref, limit, readyTimeoutHint))
+	if sw, switching := l.parking.orderedSwitch(); switching {
+		l.closer.failRunner(fmt.Sprintf("model %s was not ready after %v; %s", sw.Key.Ref, limit, readyTimeoutHint))
 		return
 	}
-	l.closer.failRunner(fmt.Sprintf("the runner was not ready after %v: ranks %v are missing; %s", limit, l.readiness.missing(), readyTimeoutHint))
+	l.closer.failRunner(fmt.Sprintf("the runner was not ready after %v: ranks %v are missing; %s", limit, l.readiness.missingRanks(), readyTimeoutHint))
 }

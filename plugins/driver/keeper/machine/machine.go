@@ -14,7 +14,7 @@ type Machine struct {
 	settings *settings
 	clock    *clock
 
-	// The owners of state.
+	// Each of these types owns a part of the state. See the package comment.
 	out       *outbox
 	status    *status
 	contact   *contact.Contact
@@ -24,12 +24,12 @@ type Machine struct {
 	closer    *closer
 	transfers *transfers
 
-	// postponedStops holds the stop events that wait for the run of a program that has already exited to end. They
-	// wait at most until postponedUntil.
+	// postponedStops holds stop events that arrived after the program had already exited. They wait until its run has
+	// ended, but at most until postponedUntil.
 	postponedStops []Event
 	postponedUntil time.Time
 
-	// The transitions, from the bottom up.
+	// These stateless types implement the transitions. They are listed from the lowest layer to the highest.
 	stopper      *stopper
 	loader       *loader
 	finisher     *finisher
@@ -58,7 +58,7 @@ func (m *Machine) Apply(now time.Time, e Event) []Action {
 
 func (m *Machine) route(e Event) {
 	if stop, ok := e.(Stopping); ok {
-		m.stopping(stop)
+		m.handleStopping(stop)
 		return
 	}
 	if m.status.isPaused() && m.status.current().pause.postpone(e) {
@@ -69,21 +69,21 @@ func (m *Machine) route(e Event) {
 	}
 	switch e := e.(type) {
 	case Ordered:
-		m.ordered(e.Order)
+		m.handleOrder(e.Order)
 	case Tick:
 		m.tick()
 	case Prepared:
-		m.loader.prepared(e.Err)
+		m.loader.handlePrepared(e.Err)
 	case PinDiscarded:
 		m.faults.pinDiscarded(e.Err)
 	case RankMessage, ConnectionFailed, Exited:
-		m.monitor.rankEvent(e)
+		m.monitor.handleRankEvent(e)
 	case Dispatched:
-		m.monitor.dispatched(e)
+		m.monitor.handleDispatched(e)
 	case Active:
-		m.monitor.active(e)
+		m.monitor.handleActive(e)
 	case Prefetched:
-		m.transfers.prefetched(e)
+		m.transfers.handlePrefetched(e)
 	case CheckpointProgressed:
 		m.transfers.checkpointProgressed()
 	case StoreWaiting:
@@ -91,13 +91,13 @@ func (m *Machine) route(e Event) {
 	case SaveObserved:
 		m.checkpointer.saveObserved(e)
 	case Uploaded:
-		m.checkpointer.uploaded(e)
+		m.checkpointer.handleUploaded(e)
 	case Committed:
-		m.checkpointer.committed(e)
+		m.checkpointer.handleCommitted(e)
 	case MemberZeroEnded:
 		m.finisher.memberZeroEnded(e.Attempt)
 	case Stored:
-		m.finisher.stored(e)
+		m.finisher.handleStored(e)
 	case RunKilled:
 		m.stopper.runKilled(e)
 	case LockHeld:
@@ -105,7 +105,7 @@ func (m *Machine) route(e Event) {
 	case PauseFailed:
 		m.watchdog.pauseFailed(e.Err)
 	case Stopped:
-		m.closer.stopped(e)
+		m.closer.handleStopped(e)
 	case ProcessesGone:
 		m.closer.processesGone()
 	}
@@ -141,7 +141,8 @@ func (m *Machine) Replay() []*linkpb.KeeperReport {
 // WritableUntil returns the time until which the keeper may commit writes and deletions in the blob store.
 func (m *Machine) WritableUntil() time.Time { return m.contact.WritableUntil() }
 
-// HoldsResult reports whether the lane closes by itself after a run that succeeded.
+// HoldsResult reports whether the lane is closing because its runner failed after a successful run. The report of
+// that success must then still reach gangd.
 func (m *Machine) HoldsResult() bool {
 	return m.closer.closesOnRunnerFailure() && m.out.retainsSuccess()
 }

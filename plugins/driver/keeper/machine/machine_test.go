@@ -278,7 +278,7 @@ func TestMachine_LosesARankThatFloods(t *testing.T) {
 		more   func(i int) Event
 		most   int
 	}{
-		"early":  {[]Event{admit, readyA, readyB, runOrder}, step, 2 * maxEarly},
+		"early":  {[]Event{admit, readyA, readyB, runOrder}, step, 2 * maxEarlyMessages},
 		"shards": {[]Event{admit, readyA, readyB, runOrder, dispatchedOK}, func(i int) Event { return shard(1, i+1) }, 2 * maxUploads},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -289,12 +289,12 @@ func TestMachine_LosesARankThatFloods(t *testing.T) {
 			for i := range c.most {
 				m.Apply(t0, c.more(i))
 			}
-			if m.closer.ending != nil {
-				t.Fatalf("it ends too soon: %s", m.closer.ending.reason)
+			if m.closer.details != nil {
+				t.Fatalf("it ends too soon: %s", m.closer.details.reason)
 			}
 			m.Apply(t0, c.more(c.most))
-			if m.closer.ending == nil || m.closer.ending.outcome != linkpb.Outcome_OUTCOME_RANK_LOST {
-				t.Errorf("it goes on: %+v", m.closer.ending)
+			if m.closer.details == nil || m.closer.details.outcome != linkpb.Outcome_OUTCOME_RANK_LOST {
+				t.Errorf("it goes on: %+v", m.closer.details)
 			}
 		})
 	}

@@ -20,9 +20,9 @@ type monitor struct {
 	stopper      *stopper
 }
 
-// rankEvent handles a RankMessage, ConnectionFailed or Exited event. During a dispatch, it buffers the event until
+// handleRankEvent handles a RankMessage, ConnectionFailed or Exited event. During a dispatch, it buffers the event until
 // the dispatch has ended.
-func (m *monitor) rankEvent(e Event) {
+func (m *monitor) handleRankEvent(e Event) {
 	exit, isExit := e.(Exited)
 	r := m.status.current()
 	switch {
@@ -71,7 +71,7 @@ func (m *monitor) deliver(e Event) {
 	case ConnectionFailed:
 		m.faults.connectionFailed(e.Local, e.Err)
 	case Exited:
-		m.faults.exited(e)
+		m.faults.handleExited(e)
 	}
 }
 
@@ -82,9 +82,9 @@ func (m *monitor) handleMessage(local int, message runner.Message) error {
 	case runner.Ready:
 		m.loader.rankReady(local, msg)
 	case runner.Stage:
-		m.stage(local, msg)
+		m.handleStage(local, msg)
 	case runner.Step:
-		return m.step(local, msg)
+		return m.handleStep(local, msg)
 	case runner.Warning:
 		m.warn(local, msg)
 	case runner.Checkpoint:
@@ -94,11 +94,11 @@ func (m *monitor) handleMessage(local int, message runner.Message) error {
 	case runner.Result:
 		m.recordRetirement(local, msg.Attempt, msg.Retire)
 		if r := m.status.find(msg.Attempt); r != nil {
-			m.finisher.result(r, local, msg)
+			m.finisher.handleResult(r, local, msg)
 		}
 	case runner.Failure:
 		m.recordRetirement(local, msg.Attempt, msg.Retire)
-		m.faults.failure(local, msg)
+		m.faults.handleFailure(local, msg)
 	}
 	return nil
 }
@@ -110,12 +110,12 @@ func (m *monitor) recordRetirement(local int, a runner.Attempt, retire bool) {
 	}
 }
 
-func (m *monitor) stage(local int, msg runner.Stage) {
+func (m *monitor) handleStage(local int, msg runner.Stage) {
 	r := m.status.find(msg.Attempt)
 	if r == nil {
 		return
 	}
-	stage := &linkpb.Stage{Gang: msg.Gang, Attempt: uint32(msg.Number), Rank: r.global(local), Stage: Clip(msg.Stage, MaxNameBytes)}
+	stage := &linkpb.Stage{Gang: msg.Gang, Attempt: uint32(msg.Number), Rank: r.globalRank(local), Stage: Clip(msg.Stage, MaxNameBytes)}
 	report := &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Stage{Stage: stage}}
 	if local == 0 {
 		r.recordStage(report)
@@ -123,7 +123,7 @@ func (m *monitor) stage(local int, msg runner.Stage) {
 	m.out.send(report)
 }
 
-func (m *monitor) step(local int, msg runner.Step) error {
+func (m *monitor) handleStep(local int, msg runner.Step) error {
 	r := m.status.find(msg.Attempt)
 	if r == nil {
 		return nil
@@ -135,7 +135,7 @@ func (m *monitor) step(local int, msg runner.Step) error {
 	step := &linkpb.Step{
 		Gang:    msg.Gang,
 		Attempt: uint32(msg.Number),
-		Rank:    r.global(local),
+		Rank:    r.globalRank(local),
 		I:       uint32(msg.I),
 		N:       uint32(msg.N),
 		Millis:  msg.Millis,
@@ -154,7 +154,7 @@ func (m *monitor) warn(local int, w runner.Warning) {
 	warning := &linkpb.RunnerWarning{
 		Gang:    w.Gang,
 		Attempt: uint32(w.Number),
-		Suspect: r.global(local),
+		Suspect: r.globalRank(local),
 		Class:   Clip(w.Class, MaxNameBytes),
 		Message: Clip(w.Message, MaxMessageBytes),
 	}
@@ -164,7 +164,7 @@ func (m *monitor) warn(local int, w runner.Warning) {
 	m.out.sendReliably(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Warning{Warning: warning}})
 }
 
-func (m *monitor) active(e Active) {
+func (m *monitor) handleActive(e Active) {
 	r := m.status.findLive(e.Attempt)
 	if r == nil {
 		return
@@ -172,7 +172,7 @@ func (m *monitor) active(e Active) {
 	activity := &linkpb.Activity{
 		Gang:     e.Attempt.Gang,
 		Attempt:  uint32(e.Attempt.Number),
-		Rank:     r.global(e.Local),
+		Rank:     r.globalRank(e.Local),
 		LastLine: e.LastLine,
 	}
 	report := &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Activity{Activity: activity}}
@@ -180,8 +180,8 @@ func (m *monitor) active(e Active) {
 	m.out.send(report)
 }
 
-// dispatched reports the start of a run, and delivers the events that have waited for it.
-func (m *monitor) dispatched(e Dispatched) {
+// handleDispatched reports the start of a run, and delivers the events that have waited for it.
+func (m *monitor) handleDispatched(e Dispatched) {
 	r := m.status.findLive(e.Attempt)
 	if r == nil || !r.isDispatching() {
 		return
@@ -200,7 +200,7 @@ func (m *monitor) dispatched(e Dispatched) {
 }
 
 func (m *monitor) dispatchFailed(r *run, e runner.Error) {
-	if !m.stopper.survives(r, e) {
+	if !m.stopper.laneSurvives(r, e) {
 		m.stopper.failRun(r, 0, e)
 		return
 	}
@@ -233,6 +233,6 @@ func (m *monitor) reportStart(r *run, e Dispatched) {
 
 func (m *monitor) replayEarly(r *run) {
 	for _, e := range r.takeEarly() {
-		m.rankEvent(e)
+		m.handleRankEvent(e)
 	}
 }

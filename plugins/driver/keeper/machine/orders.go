@@ -7,8 +7,8 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// ordered checks the term of a message from gangd, and then handles the message.
-func (m *Machine) ordered(order *linkpb.KeeperOrder) {
+// handleOrder checks the term of a message from gangd, and then handles the message.
+func (m *Machine) handleOrder(order *linkpb.KeeperOrder) {
 	term := link.TermOf(order.GetFence())
 	switch o := order.Order.(type) {
 	case *linkpb.KeeperOrder_Leader:
@@ -34,22 +34,22 @@ func (m *Machine) ordered(order *linkpb.KeeperOrder) {
 func (m *Machine) execute(order *linkpb.KeeperOrder) {
 	switch o := order.Order.(type) {
 	case *linkpb.KeeperOrder_Admitted:
-		m.admitter.admitted(o.Admitted.GetOpenedFor())
-		postponed := m.watchdog.admitted(o.Admitted)
+		m.admitter.handleAdmitted(o.Admitted.GetOpenedFor())
+		postponed := m.watchdog.handleAdmitted(o.Admitted)
 		for _, e := range postponed {
 			m.route(e)
 		}
 	case *linkpb.KeeperOrder_NotAdmitted:
 		m.contact.Refused()
-		m.admitter.refused(o.NotAdmitted.GetReason())
+		m.admitter.handleRefused(o.NotAdmitted.GetReason())
 	case *linkpb.KeeperOrder_Prefetch:
 		m.transfers.prefetch(o.Prefetch)
 	case *linkpb.KeeperOrder_Run:
 		if !m.settings.resident && m.contact.LeaderIgnoresUploads() && m.status.isIdle() {
-			m.closer.fail(ending{reason: "this node runs programs only for agents of its own release or later: upgrade the agents"})
+			m.closer.fail(closeDetails{reason: "this node runs programs only for agents of its own release or later: upgrade the agents"})
 			return
 		}
-		m.admitter.begin(order, o.Run)
+		m.admitter.beginRun(order, o.Run)
 	case *linkpb.KeeperOrder_Save:
 		m.checkpointer.save(o.Save)
 	case *linkpb.KeeperOrder_Commit:

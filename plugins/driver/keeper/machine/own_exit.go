@@ -7,8 +7,8 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// An ordinary program's own exit is final. If all ranks have already exited when a stop arrives, the stop therefore
-// waits until their exits have determined the run's outcome. That takes no longer than handing over the run's files.
+// An ordinary program's own exit decides its outcome. If a stop arrives after all ranks have exited, the stop is
+// therefore postponed until those exits have been processed. The delay is only the time to hand over the run's files.
 
 // exitTimeout limits how long a stop is postponed beyond the grace period. A process that hangs in the kernel may
 // never be reaped.
@@ -25,8 +25,8 @@ func IsStop(e Event) bool {
 	return false
 }
 
-// stopping applies a stop, or postpones it.
-func (m *Machine) stopping(e Stopping) {
+// handleStopping applies a stop, or postpones it.
+func (m *Machine) handleStopping(e Stopping) {
 	r := m.status.current()
 	if r == nil || !m.endsByItself(r, e.Exited) {
 		m.route(e.Cause)
@@ -62,8 +62,8 @@ func (m *Machine) applyPostponedStops() {
 	m.releaseStops()
 }
 
-// exitOverdue applies the postponed stops after exitTimeout. A yield would leave a run with all results to end by
-// itself, so in that case it also closes the lane.
+// exitOverdue applies the postponed stops after exitTimeout. A yield does not end a run that has all of its results,
+// so exitOverdue closes the lane if such a run remains.
 func (m *Machine) exitOverdue() {
 	m.releaseStops()
 	if r := m.status.current(); r != nil && m.status.isLive(r) && r.hasAllResults() {

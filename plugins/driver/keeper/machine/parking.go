@@ -23,12 +23,12 @@ type parking struct {
 	greeted []bool
 	// set is nil unless the runner has accepted the offer.
 	set *modelset.Set
-	// reported is the latest Parking report. It is nil until the first model is ready.
-	reported *linkpb.KeeperReport
+	// lastReport is the latest Parking report. It is nil until the first model is ready.
+	lastReport *linkpb.KeeperReport
 	// switched is true once a model other than the first has been requested.
 	switched bool
-	// failed is the latest SwitchFailed report, until the next switch or run.
-	failed *linkpb.KeeperReport
+	// failureReport is the latest SwitchFailed report, until the next switch or run.
+	failureReport *linkpb.KeeperReport
 }
 
 func (p *parking) isOffered() bool {
@@ -40,7 +40,7 @@ func (p *parking) isOffered() bool {
 func (p *parking) models() *modelset.Set { return p.set }
 
 // canSwitch reports whether the lane parks, and its first model has been loaded.
-func (p *parking) canSwitch() bool { return p.reported != nil }
+func (p *parking) canSwitch() bool { return p.lastReport != nil }
 
 // handleHello handles a rank's hello. Once all ranks have accepted the offer, it starts the first load and returns
 // true. It fails if the rank violates the protocol.
@@ -105,14 +105,14 @@ func (p *parking) holdsPins(run *linkpb.Run) bool {
 }
 
 // latestReport returns the latest Parking report, or nil until the first model is ready.
-func (p *parking) latestReport() *linkpb.KeeperReport { return p.reported }
+func (p *parking) latestReport() *linkpb.KeeperReport { return p.lastReport }
 
 // reportChanges describes the models to the leader if they have changed.
 func (p *parking) reportChanges() {
 	current := p.set.Report()
-	if !proto.Equal(current, p.reported.GetParking()) {
-		p.reported = &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Parking{Parking: current}}
-		p.out.send(p.reported)
+	if !proto.Equal(current, p.lastReport.GetParking()) {
+		p.lastReport = &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Parking{Parking: current}}
+		p.out.send(p.lastReport)
 	}
 }
 
@@ -124,32 +124,32 @@ func (p *parking) reportSwitchFailed(a runner.Attempt, class, message string, cl
 		Message: Clip(message, MaxMessageBytes),
 		Closing: closing,
 	}
-	p.failed = &linkpb.KeeperReport{Report: &linkpb.KeeperReport_SwitchFailed{SwitchFailed: failed}}
-	p.out.send(p.failed)
+	p.failureReport = &linkpb.KeeperReport{Report: &linkpb.KeeperReport_SwitchFailed{SwitchFailed: failed}}
+	p.out.send(p.failureReport)
 }
 
 // interruptSwitch reports an unfinished switch as failed when the runner fails.
 func (p *parking) interruptSwitch(reason string, exitCode int) {
-	w, switching := p.orderedSwitch()
-	if !switching || p.failed != nil {
+	sw, switching := p.orderedSwitch()
+	if !switching || p.failureReport != nil {
 		return
 	}
 	class := runner.ClassLoad
 	if exitCode == runner.ExitNotFound {
 		class = runner.ClassBadModel
 	}
-	p.reportSwitchFailed(w.For, class, reason, true)
+	p.reportSwitchFailed(sw.For, class, reason, true)
 }
 
-func (p *parking) clearFailure() { p.failed = nil }
+func (p *parking) clearFailure() { p.failureReport = nil }
 
 func (p *parking) replay() []*linkpb.KeeperReport {
 	var reports []*linkpb.KeeperReport
-	if p.failed != nil {
-		reports = append(reports, p.failed)
+	if p.failureReport != nil {
+		reports = append(reports, p.failureReport)
 	}
-	if p.reported != nil {
-		reports = append(reports, p.reported)
+	if p.lastReport != nil {
+		reports = append(reports, p.lastReport)
 	}
 	return reports
 }

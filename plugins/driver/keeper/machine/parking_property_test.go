@@ -115,7 +115,7 @@ func TestParking_Invariants(t *testing.T) {
 		if c.awaited != "" {
 			t.Fatalf("the switch to %s has no answer: %v", c.awaited, l.words)
 		}
-		if p := l.m.parking.reported.GetParking(); l.m.closer.ending == nil && (len(l.open) != len(p.Models)+1 || len(l.loads) != len(l.open)) {
+		if p := l.m.parking.lastReport.GetParking(); l.m.closer.details == nil && (len(l.open) != len(p.Models)+1 || len(l.loads) != len(l.open)) {
 			t.Fatalf("%v are open and %v loaded, but the report is %v", l.open, l.loads, p)
 		}
 	})

@@ -6,12 +6,12 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// sharedLockLimit limits a pause during which ranks hold a shared file lock, as readers of HDF5 and LMDB do. Such a
-// lock rarely blocks a successor, unlike an exclusive lock.
+// sharedLockLimit limits a pause during which ranks hold a shared file lock, as readers of HDF5 and LMDB do. Unlike
+// an exclusive lock, a shared lock rarely blocks the gang's next attempt.
 const sharedLockLimit = 10 * time.Minute
 
-// pause holds the state of a run that uses shared storage, after its lease has expired. A successor may exist, so
-// only the leader can let the run continue.
+// pause holds the state of a run that was frozen because it writes shared storage and its lease has expired. The
+// leader may already have started another attempt, so only the leader can let the run continue.
 type pause struct {
 	since  time.Time
 	report *linkpb.KeeperReport // does not change

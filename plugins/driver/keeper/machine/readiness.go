@@ -14,7 +14,7 @@ const maxStepWait = 40 * time.Second
 
 // readiness holds what the ranks have reported about themselves, which outlasts a run.
 type readiness struct {
-	ready        []bool // by local rank
+	ready        []bool // indexed by local rank
 	digest       string
 	resumeShards runner.ShardSelection
 	startMillis  float64 // the longest runner.Ready.StartupMillis
@@ -39,11 +39,11 @@ func (r *readiness) accept(local int, msg runner.Ready) error {
 	return nil
 }
 
-// followWake marks exactly the ranks that have woken the latest model as ready.
-func (r *readiness) followWake(responded []bool) { copy(r.ready, responded) }
+// setReadyRanks marks as ready exactly the ranks that have responded to the latest runner.Wake.
+func (r *readiness) setReadyRanks(responded []bool) { copy(r.ready, responded) }
 
-// missing lists the ranks that are not ready.
-func (r *readiness) missing() []int {
+// missingRanks lists the ranks that are not ready.
+func (r *readiness) missingRanks() []int {
 	var ranks []int
 	for local, ready := range r.ready {
 		if !ready {

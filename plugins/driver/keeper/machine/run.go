@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// maxEarly limits the messages of each rank that are buffered until the dispatch has ended.
-	maxEarly = 1024
+	// maxEarlyMessages limits the messages of each rank that are buffered until the dispatch has ended.
+	maxEarlyMessages = 1024
 	// maxWarnings is how many warnings of a run a lane passes on. Each is a line in the leader's log.
 	maxWarnings = 8
 )
@@ -44,11 +44,11 @@ type run struct {
 	maxRun time.Duration // measured from began; 0 means no limit
 
 	phase runPhase
-	// early buffers the ranks' events until the dispatch has ended.
-	early    []Event
-	results  []*runner.Result // by local rank
-	exitSeen []bool           // by local rank
-	steps    []int            // the latest step that each rank has reported
+	// earlyEvents buffers the ranks' events that arrive before the dispatch has ended.
+	earlyEvents []Event
+	results     []*runner.Result // indexed by local rank
+	exitSeen    []bool           // indexed by local rank
+	steps       []int            // the latest step that each rank has reported
 	// stage is the latest Stage report of the first rank or, with protocol "none", the latest Activity report.
 	stage    *linkpb.KeeperReport
 	warnings int
@@ -89,8 +89,8 @@ func newCancelledRun(c *linkpb.Cancel, s *settings, out *outbox) *run {
 
 func (r *run) attempt() runner.Attempt { return AttemptOf(r.order) }
 
-// global returns a local rank's number in its gang, which is its RANK.
-func (r *run) global(local int) uint32 { return r.order.GetFirstRank() + uint32(local) }
+// globalRank returns a local rank's number in its gang, which is its RANK variable.
+func (r *run) globalRank(local int) uint32 { return r.order.GetFirstRank() + uint32(local) }
 
 func (r *run) isDispatching() bool { return r.phase == dispatching }
 
@@ -120,18 +120,18 @@ func (r *run) maxRunEnd() time.Time {
 	return r.began.Add(r.maxRun)
 }
 
-// memberZeroWait returns the gang's finish_timeout. It is 0 unless the gang ends with member 0.
-func (r *run) memberZeroWait() time.Duration {
+// finishTimeout returns the gang's finish_timeout. It is 0 unless the gang ends with member 0.
+func (r *run) finishTimeout() time.Duration {
 	return time.Duration(r.order.GetMemberZeroWaitMillis()) * time.Millisecond
 }
 
 // bufferEarly keeps an event until the dispatch has ended.
-func (r *run) bufferEarly(e Event) { r.early = append(r.early, e) }
+func (r *run) bufferEarly(e Event) { r.earlyEvents = append(r.earlyEvents, e) }
 
 // checkEarly fails if the buffer of early messages is full.
 func (r *run) checkEarly() error {
-	if len(r.early) >= maxEarly*len(r.results) {
-		return fmt.Errorf("%w: %d messages arrived before all ranks received the run command", runner.ErrProtocol, len(r.early))
+	if len(r.earlyEvents) >= maxEarlyMessages*len(r.results) {
+		return fmt.Errorf("%w: %d messages arrived before all ranks received the run command", runner.ErrProtocol, len(r.earlyEvents))
 	}
 	return nil
 }
@@ -139,8 +139,8 @@ func (r *run) checkEarly() error {
 func (r *run) endDispatch() { r.phase = running }
 
 func (r *run) takeEarly() []Event {
-	early := r.early
-	r.early = nil
+	early := r.earlyEvents
+	r.earlyEvents = nil
 	return early
 }
 
@@ -185,13 +185,13 @@ func (r *run) endStore(uploading bool) {
 
 // retire makes the lane close after the run, because of what happened to a rank.
 func (r *run) retire(local int, what string) {
-	r.retirement = fmt.Sprintf("rank %d %s", r.global(local), what)
+	r.retirement = fmt.Sprintf("rank %d %s", r.globalRank(local), what)
 }
 
 func (r *run) retirementReason() string { return r.retirement }
 
 func (r *run) beginAbort(now time.Time, limit time.Duration, reason string) {
-	r.abort = &abort{reason: reason, limit: limit, deadlineAt: now.Add(limit), stopped: make([]bool, len(r.results))}
+	r.abort = &abort{message: reason, limit: limit, deadlineAt: now.Add(limit), stopped: make([]bool, len(r.results))}
 }
 
 func (r *run) freeze(now time.Time) { r.pause = newPause(now, r.order) }

@@ -15,7 +15,7 @@ const maxUploads = 32
 // shardSet holds the uploaded shards of one step.
 type shardSet struct {
 	step   int
-	shards []*linkpb.Shard // by local rank
+	shards []*linkpb.Shard // indexed by local rank
 }
 
 // saves tracks the checkpoints of one run.
@@ -24,12 +24,13 @@ type saves struct {
 	order *linkpb.Run
 	ranks int
 
-	// heldAt is the step at which the ranks must wait, or 0.
+	// heldAt is the step at which the leader has ordered the ranks to wait after saving, or 0.
 	heldAt int
 	// pending is the step that is being saved, or nil.
 	pending *shardSet
-	// own holds the newest shards that were not reported to gangd, because this is member 0.
-	own *shardSet
+	// ownShards holds the newest shards of member 0. That member does not report its shards to gangd, because it
+	// writes the manifest itself.
+	ownShards *shardSet
 	// uploads counts the shards and manifests that are being uploaded. The run must not end before these uploads do,
 	// because gangd then removes its files from the blob store.
 	uploads int
@@ -124,7 +125,7 @@ func (s *saves) succeed(modelDigest string) {
 		ModelDigest: Clip(modelDigest, MaxNameBytes),
 	}
 	if s.order.GetMember() == 0 { // member 0 adds its shards to the manifest itself
-		s.own = s.pending
+		s.ownShards = s.pending
 	} else {
 		saved.Shards = s.pending.shards
 	}
@@ -170,8 +171,8 @@ func (s *saves) repeatResponse() {
 func (s *saves) commit(order *linkpb.Commit) {
 	step := order.GetStep()
 	var own []*linkpb.Shard
-	if s.own != nil && s.own.step == int(step) {
-		own = s.own.shards
+	if s.ownShards != nil && s.ownShards.step == int(step) {
+		own = s.ownShards.shards
 	} else if order.GetAddOwn() {
 		s.out.send(s.committedReport(step, fmt.Errorf("the shards of step %d are no longer known", step)))
 		return

@@ -19,7 +19,7 @@ type settings struct {
 	resident     bool // the runner speaks the protocol and stays between runs
 	resettable   bool
 	killGrace    time.Duration
-	stopTimeout  time.Duration // if not 0, replaces the time limit of a cancel, and extends the limit of other yields
+	stopTimeout  time.Duration // if not 0, replaces the time limit of a cancellation, and is the minimum limit of other aborts
 	admitTimeout time.Duration
 	readyTimeout time.Duration
 	checkpoints  taskconfig.Checkpoint

@@ -21,12 +21,12 @@ type status struct {
 	state   linkpb.LaneState
 	admitBy time.Time
 	// loadingSince is when ready_timeout started. It is zero until the lane is admitted.
-	loadingSince time.Time
-	openedFor    *linkpb.Run // nil until the lane is admitted; its rank numbers count processes
-	run          *run
-	last         runner.Attempt // the latest attempt that was started
-	submission   string         // the submission of the attempt in last
-	writesVolume bool
+	loadingSince  time.Time
+	openedFor     *linkpb.Run // nil until the lane is admitted; its rank numbers count processes
+	run           *run
+	latestAttempt runner.Attempt // the latest attempt that was started
+	submission    string         // the submission of the attempt in last
+	writesVolume  bool
 }
 
 func (s *status) laneState() linkpb.LaneState { return s.state }
@@ -52,10 +52,11 @@ func (s *status) loadTime(now time.Time) time.Duration { return now.Sub(s.loadin
 // preparedFor returns the run that the lane was opened, reused or switched for.
 func (s *status) preparedFor() *linkpb.Run { return s.openedFor }
 
-func (s *status) lastAttempt() runner.Attempt { return s.last }
+func (s *status) lastAttempt() runner.Attempt { return s.latestAttempt }
 
-func (s *status) hasRunBefore() bool { return s.last != runner.Attempt{} }
+func (s *status) hasRunBefore() bool { return s.latestAttempt != runner.Attempt{} }
 
+// writesSharedStorage reports whether the template, or any run so far, has a writable volume.
 func (s *status) writesSharedStorage() bool { return s.writesVolume }
 
 // current returns the run, or nil. A closing lane keeps its run until its processes are gone.
@@ -86,18 +87,21 @@ func (s *status) isWorking() bool { return s.run != nil && !s.run.hasAllResults(
 // isPaused reports whether the ranks are frozen, and can still be resumed.
 func (s *status) isPaused() bool { return s.run != nil && s.run.isFrozen() && !s.isClosing() }
 
-// resets reports whether the lane is reset after its run, because a gang's overrides apply to a whole lane.
-func (s *status) resets() bool { return s.settings.resettable && len(s.openedFor.GetOverrides()) > 0 }
+// resetsAfterRun reports whether the lane is reset after its run. That is necessary after a gang with overrides,
+// because they apply to the whole lane.
+func (s *status) resetsAfterRun() bool {
+	return s.settings.resettable && len(s.openedFor.GetOverrides()) > 0
+}
 
 // isVacant reports whether the lane has been reset. The leader then admits it again for the next
 // gang, which starts as in a new lane.
-func (s *status) isVacant() bool { return s.resets() && s.isIdle() && s.hasRunBefore() }
+func (s *status) isVacant() bool { return s.resetsAfterRun() && s.isIdle() && s.hasRunBefore() }
 
 // admit starts the preparation of a new or vacant lane.
 func (s *status) admit(now time.Time, openedFor *linkpb.Run) {
 	s.prepareFor(openedFor)
 	s.loadingSince = now
-	s.last = runner.Attempt{}
+	s.latestAttempt = runner.Attempt{}
 	s.submission = ""
 }
 
@@ -121,7 +125,7 @@ func (s *status) setClosing() { s.state = linkpb.LaneState_LANE_STATE_CLOSING }
 func (s *status) beginRun(r *run) {
 	s.state = linkpb.LaneState_LANE_STATE_BUSY
 	s.run = r
-	s.last = r.attempt()
+	s.latestAttempt = r.attempt()
 	s.submission = r.order.GetSubmission()
 	s.writesVolume = s.writesVolume || r.order.GetWritesVolume()
 }
@@ -146,8 +150,8 @@ func (s *status) hello() *linkpb.Admit {
 		StopTimeoutMillis: uint32(s.settings.stopTimeout.Milliseconds()),
 	}
 	if s.run != nil || s.isIdle() {
-		hello.Gang = s.last.Gang
-		hello.Attempt = uint32(s.last.Number)
+		hello.Gang = s.latestAttempt.Gang
+		hello.Attempt = uint32(s.latestAttempt.Number)
 	}
 	return hello
 }

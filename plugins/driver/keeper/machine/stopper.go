@@ -13,8 +13,8 @@ import (
 // may never receive the order.
 const abortTimeout = 2 * time.Second
 
-// stopper ends a run early. A gang that is preempted, cancelled or refused leaves its lane warm,
-// so that a tenant cannot force reloads.
+// stopper ends a run early. The lane stays warm when its gang is preempted or cancelled, or when the runner refuses
+// the gang's input. A tenant therefore cannot force the model to be reloaded.
 type stopper struct {
 	settings  *settings
 	clock     *clock
@@ -32,7 +32,7 @@ func (s *stopper) yield(order *linkpb.KeeperOrder, y *linkpb.Yield) {
 		return
 	}
 	// A lane that has to be reset anyway does not wait for a download to finish.
-	resetAfterDownload := s.status.resets() && r.isDispatching()
+	resetAfterDownload := s.status.resetsAfterRun() && r.isDispatching()
 	switch {
 	case s.status.isClosing():
 	case s.status.isPaused() || resetAfterDownload:
@@ -61,27 +61,27 @@ func (s *stopper) yieldWithin(r *run, limit time.Duration, reason string) {
 	}
 }
 
-// survives reports whether the lane can serve other gangs after an error of its run.
-func (s *stopper) survives(r *run, e runner.Error) bool {
+// laneSurvives reports whether the lane can serve other gangs after an error of its run.
+func (s *stopper) laneSurvives(r *run, e runner.Error) bool {
 	return s.settings.resident && !r.order.GetSingleUse() && e.IsRefusal()
 }
 
 // failRun ends a run with a rank's error, and closes the lane unless it can survive the error.
 func (s *stopper) failRun(r *run, local int, e runner.Error) {
 	reason := s.reportError(r, local, e)
-	if s.survives(r, e) {
+	if s.laneSurvives(r, e) {
 		s.abort(r, reason, local)
 	} else {
-		s.closer.fail(ending{outcome: linkpb.Outcome_OUTCOME_ERROR, reason: reason})
+		s.closer.fail(closeDetails{outcome: linkpb.Outcome_OUTCOME_ERROR, reason: reason})
 	}
 }
 
-// refuseInput fails a run that no rank has received, and that may have been ordered to yield meanwhile. The caller
-// ends the run with tryRelease.
+// refuseInput fails a run that no rank has received. The leader may meanwhile have ordered that run to yield. The
+// caller ends the run with tryRelease.
 func (s *stopper) refuseInput(r *run, e runner.Error) {
 	reason := s.reportError(r, 0, e)
 	s.beginAbort(r, reason)
-	r.abort.stopAll()
+	r.abort.markAllStopped()
 }
 
 // abortWithoutPeer ends a run that lost a peer. Its ranks are not to blame, and can serve other runs.
@@ -98,19 +98,19 @@ func (s *stopper) reportError(r *run, local int, e runner.Error) string {
 	report := &linkpb.RunnerError{
 		Gang:      r.order.GetGang(),
 		Attempt:   r.order.GetAttempt(),
-		Rank:      r.global(local),
+		Rank:      r.globalRank(local),
 		Class:     e.Class,
 		Retryable: e.Retryable,
 		Message:   e.Message,
 		GoodStep:  uint32(e.GoodStep),
-		Refusal:   s.survives(r, e),
+		Refusal:   s.laneSurvives(r, e),
 		ExitCode:  int32(e.ExitCode),
 	}
 	if e.Rank != nil {
 		report.Culprit = new(uint32(*e.Rank))
 	}
 	s.out.sendReliably(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Error{Error: report}})
-	return describeFailure(int(r.global(local)), e)
+	return describeFailure(int(r.globalRank(local)), e)
 }
 
 // abort ends the run and keeps the lane. stopped lists the ranks that have already ended the run.
@@ -120,7 +120,7 @@ func (s *stopper) abort(r *run, reason string, stopped ...int) {
 	}
 	s.beginAbort(r, reason)
 	for _, local := range stopped {
-		r.abort.rankStopped(local)
+		r.abort.markStopped(local)
 	}
 	if !r.isDispatching() { // otherwise the run is cancelled once the ranks have received it
 		s.cancelRanks(r)
@@ -144,14 +144,14 @@ func (s *stopper) cancelRanks(r *run) {
 	r.saves.cancelUploads()
 	for local := range s.settings.ranks {
 		if r.hasResult(local) || r.lostPeers.has(local) {
-			r.abort.rankStopped(local)
+			r.abort.markStopped(local)
 		}
 	}
 	s.tryRelease(r)
 }
 
 func (s *stopper) rankStopped(r *run, local int) {
-	r.abort.rankStopped(local)
+	r.abort.markStopped(local)
 	s.tryRelease(r)
 }
 
@@ -161,29 +161,29 @@ func (s *stopper) runKilled(e RunKilled) {
 		return
 	}
 	if e.Err != nil {
-		s.closer.fail(ending{outcome: linkpb.Outcome_OUTCOME_CANCELLED, reason: e.Err.Error()})
+		s.closer.fail(closeDetails{outcome: linkpb.Outcome_OUTCOME_CANCELLED, reason: e.Err.Error()})
 		return
 	}
-	r.abort.stopAll()
+	r.abort.markAllStopped()
 	s.tryRelease(r)
 }
 
-// overdue handles the deadline of an aborted run. If its ranks have stopped, only the blob store is slow: the uploads
-// are cancelled, and the lane stays open. Otherwise the lane closes.
-func (s *stopper) overdue(r *run) {
-	l := r.abort
-	if l.extendForUploads(s.clock.Now().Add(abortTimeout)) {
+// abortTimedOut handles the deadline of an aborted run. If the ranks have stopped, only the blob store is slow: the
+// uploads are cancelled, and the lane stays open. Otherwise the lane closes.
+func (s *stopper) abortTimedOut(r *run) {
+	a := r.abort
+	if a.extendForUploads(s.clock.Now().Add(abortTimeout)) {
 		s.out.do(CancelUploads{Commits: true})
 		return
 	}
-	reason := fmt.Sprintf("%s; its ranks did not stop within %v", l.reason, l.limit)
+	reason := fmt.Sprintf("%s; its ranks did not stop within %v", a.message, a.limit)
 	if s.settings.resident {
 		reason += " (stop_timeout)"
 	}
-	if l.cause == abortForCancel {
+	if a.cause == abortForCancel {
 		s.closer.terminate(reason)
 	} else {
-		s.closer.fail(ending{outcome: linkpb.Outcome_OUTCOME_CANCELLED, reason: reason})
+		s.closer.fail(closeDetails{outcome: linkpb.Outcome_OUTCOME_CANCELLED, reason: reason})
 	}
 }
 
@@ -192,14 +192,14 @@ func (s *stopper) tryRelease(r *run) {
 	if !r.abort.allStopped() || r.saves.isUploading() || r.isStoring() {
 		return
 	}
-	reason := r.abort.reason
+	reason := r.abort.message
 	s.removeFiles(r)
 	s.out.emitIdle(TaskEventAlways, "Gang %s attempt %d left the lane: %s", r.order.GetGang(), r.order.GetAttempt(), reason)
 	s.release(r, linkpb.Outcome_OUTCOME_YIELDED, reason, r.retirementReason())
 }
 
 func (s *stopper) removeFiles(r *run) {
-	if s.status.resets() {
+	if s.status.resetsAfterRun() {
 		s.out.do(Reset{})
 	} else {
 		s.out.do(Clear{r.order})

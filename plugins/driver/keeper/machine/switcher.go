@@ -11,7 +11,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-// switcher connects the models of a lane that parks to its ranks, and to the leader's orders.
+// switcher changes the active model of a lane that parks models. It passes the leader's orders and the ranks'
+// responses to the lane's modelset.Set.
 type switcher struct {
 	clock     *clock
 	out       *outbox
@@ -30,8 +31,8 @@ func (s *switcher) consume(e Event) bool {
 	if s.status.isClosing() {
 		return false
 	}
-	if said, ok := e.(RankMessage); ok {
-		return s.consumeMessage(said.Local, said.Message)
+	if message, ok := e.(RankMessage); ok {
+		return s.consumeMessage(message.Local, message.Message)
 	}
 	models := s.parking.models()
 	if models == nil {
@@ -102,7 +103,7 @@ func (s *switcher) rankWoke(local int, msg runner.Ready) {
 	if !waking {
 		return
 	}
-	s.readiness.followWake(responded)
+	s.readiness.setReadyRanks(responded)
 	if s.loader.acceptReady(local, msg) {
 		models.Woke(local, msg.ID)
 	}
@@ -115,7 +116,7 @@ func (s *switcher) preload(order *linkpb.Preload) {
 	before := s.parking.latestReport()
 	s.parking.models().Preload(keyOf(order.GetModel(), order.GetPins()), order.GetEvict())
 	s.advance()
-	if s.parking.latestReport() == before { // the leader assumes that the order took effect
+	if s.parking.latestReport() == before { // resend the unchanged report, or the leader would assume that the order took effect
 		s.out.send(before)
 	}
 }
@@ -125,13 +126,13 @@ func (s *switcher) switchModel(order *linkpb.KeeperOrder, o *linkpb.Switch) {
 	if run.GetGang() != "" && AttemptOf(run) == s.status.lastAttempt() { // the run has started since the order was sent
 		return
 	}
-	if why := s.checkSwitch(run); why != "" {
+	if why := s.switchRefusal(run); why != "" {
 		s.out.refuse(order, why)
 		return
 	}
 	s.parking.models().Rank(o.GetRanking())
-	w, switching := s.parking.orderedSwitch()
-	if switching && w.Key == modelOf(run) && w.For == AttemptOf(run) {
+	sw, switching := s.parking.orderedSwitch()
+	if switching && sw.Key == modelOf(run) && sw.For == AttemptOf(run) {
 		return
 	}
 
@@ -145,8 +146,8 @@ func (s *switcher) switchModel(order *linkpb.KeeperOrder, o *linkpb.Switch) {
 	s.advance()
 }
 
-// checkSwitch returns why the lane cannot switch for a run, or "".
-func (s *switcher) checkSwitch(run *linkpb.Run) string {
+// switchRefusal returns why the lane cannot switch models for a run, or "".
+func (s *switcher) switchRefusal(run *linkpb.Run) string {
 	switch {
 	case s.status.isClosing():
 		return "the lane is closing"
@@ -159,7 +160,7 @@ func (s *switcher) checkSwitch(run *linkpb.Run) string {
 	case !sameImage(s.status.preparedFor(), run):
 		return "the lane has another image than the gang"
 	}
-	return checkSharing(s.status.preparedFor(), run)
+	return sharingRefusal(s.status.preparedFor(), run)
 }
 
 // advance is called after any event that may have changed the lane's models.
@@ -201,38 +202,38 @@ func (s *switcher) firstLoadEnded(f *modelset.Failure) {
 	}
 }
 
-func (s *switcher) switchSucceeded(w *modelset.Switch) {
+func (s *switcher) switchSucceeded(sw *modelset.Switch) {
 	s.parking.reportChanges()
 	now := s.clock.Now()
-	took := now.Sub(w.Began)
+	took := now.Sub(sw.Began)
 	report := s.loader.readyReport()
-	switch w.Kind {
+	switch sw.Kind {
 	case modelset.KindWake:
-		report.GetReady().WakeMillis = positiveMillis(now.Sub(w.WokenAt))
+		report.GetReady().WakeMillis = positiveMillis(now.Sub(sw.WokenAt))
 	case modelset.KindLoad:
 		report.GetReady().LoadMillis = positiveMillis(took)
 	}
 	s.status.setIdle()
 	s.out.send(report)
-	s.out.emitIdle(TaskEventIdle, "Switched to model %s in %.1f s", w.Key.Ref, took.Seconds())
+	s.out.emitIdle(TaskEventIdle, "Switched to model %s in %.1f s", sw.Key.Ref, took.Seconds())
 }
 
 func positiveMillis(d time.Duration) uint32 { return uint32(max(d.Milliseconds(), 1)) }
 
-func (s *switcher) switchFailed(w *modelset.Switch) {
-	f := *w.Failure
+func (s *switcher) switchFailed(sw *modelset.Switch) {
+	f := *sw.Failure
 	if f.Err != nil {
 		f.Class = cmp.Or(nodeErrorClass(f.Err), runner.ClassLoad)
 	} else {
 		f.Class = runnerClass(f.Class)
 	}
-	s.parking.reportSwitchFailed(w.For, f.Class, f.String(), f.Fatal)
+	s.parking.reportSwitchFailed(sw.For, f.Class, f.String(), f.Fatal)
 	if f.Fatal {
-		reason := fmt.Sprintf("failed to switch to model %s: %v", w.Key.Ref, f)
-		s.closer.fail(ending{cause: closedByRunner, reason: reason, exit: lane.Exit{Code: classExitCode(f.Class)}})
+		reason := fmt.Sprintf("failed to switch to model %s: %v", sw.Key.Ref, f)
+		s.closer.fail(closeDetails{cause: closedByRunner, reason: reason, exit: lane.Exit{Code: classExitCode(f.Class)}})
 		return
 	}
 	s.parking.reportChanges()
 	s.loader.becomeIdle()
-	s.out.emitIdle(TaskEventIdle, "Failed to switch to model %s: %v", w.Key.Ref, f)
+	s.out.emitIdle(TaskEventIdle, "Failed to switch to model %s: %v", sw.Key.Ref, f)
 }

@@ -55,11 +55,11 @@ func (m *Machine) nextTimer() timer {
 	if models := m.parking.models(); models != nil {
 		next.consider(modelsTimer, models.Deadline())
 	}
-	switch w, switching := m.parking.orderedSwitch(); {
+	switch sw, switching := m.parking.orderedSwitch(); {
 	case m.status.isNew():
 		next.consider(admitTimer, m.status.admitDeadline())
 	case switching:
-		next.consider(readyTimer, w.Began.Add(m.settings.readyTimeout))
+		next.consider(readyTimer, sw.Began.Add(m.settings.readyTimeout))
 	case m.status.isLoading():
 		next.consider(readyTimer, m.status.readyDeadline())
 	case r == nil:
@@ -97,7 +97,7 @@ func (m *Machine) tick() {
 	case lockTimer:
 		m.watchdog.releaseLock(r)
 	case abortTimer:
-		m.stopper.overdue(r)
+		m.stopper.abortTimedOut(r)
 	case blameTimer:
 		m.stopper.abortWithoutPeer(r)
 	case maxRunTimer:

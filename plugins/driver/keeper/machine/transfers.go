@@ -29,7 +29,7 @@ func (t *transfers) prefetch(run *linkpb.Run) {
 	if !t.status.isIdle() || t.status.isVacant() {
 		return
 	}
-	if why := checkWorld(run, t.settings.ranks, t.settings.gpusPerRank); why != "" {
+	if why := worldMismatch(run, t.settings.ranks, t.settings.gpusPerRank); why != "" {
 		t.reportPrefetch(run, errors.New(why))
 		return
 	}
@@ -41,7 +41,7 @@ func (t *transfers) prefetch(run *linkpb.Run) {
 	t.out.do(Prefetch(t.readiness.dispatchAction(t.prefetching)))
 }
 
-func (t *transfers) prefetched(e Prefetched) {
+func (t *transfers) handlePrefetched(e Prefetched) {
 	if e.Run == t.prefetching && !t.status.isClosing() {
 		t.reportPrefetch(e.Run, e.Err)
 	}

@@ -27,8 +27,9 @@ func (w *watchdog) renew(millis uint32, term gang.Sealed) {
 	}
 }
 
-// admitted applies the terms of an admission. If they end a pause, it returns the events that were postponed.
-func (w *watchdog) admitted(a *linkpb.Admitted) (postponed []Event) {
+// handleAdmitted applies the lease and the run time limit of an admission. If the admission ends a pause, it returns
+// the events that were postponed.
+func (w *watchdog) handleAdmitted(a *linkpb.Admitted) (postponed []Event) {
 	r := w.status.current()
 	if r != nil && a != nil && a.MaxRunMillis != nil {
 		r.setMaxRun(time.Duration(a.GetMaxRunMillis()) * time.Millisecond)
@@ -56,7 +57,7 @@ func (w *watchdog) leaseEnd() time.Time {
 
 func (w *watchdog) leaseExpired() {
 	r := w.status.current()
-	if r.isInProgress() && r.lostPeers.isEmpty() { // other runs have no work to lose
+	if r.isInProgress() && r.lostPeers.isEmpty() { // any other run is already ending, so a pause would save no work
 		w.pause(r)
 		return
 	}
@@ -64,7 +65,7 @@ func (w *watchdog) leaseExpired() {
 }
 
 func (w *watchdog) fail(format string, args ...any) {
-	w.closer.fail(ending{outcome: linkpb.Outcome_OUTCOME_LEASE_EXPIRED, reason: fmt.Sprintf(format, args...)})
+	w.closer.fail(closeDetails{outcome: linkpb.Outcome_OUTCOME_LEASE_EXPIRED, reason: fmt.Sprintf(format, args...)})
 }
 
 func (w *watchdog) pause(r *run) {
@@ -73,7 +74,7 @@ func (w *watchdog) pause(r *run) {
 		w.contact.LostAfter(r.order))
 	r.freeze(now)
 	w.out.do(Pause{Run: r.order, Reason: why, At: now})
-	r.saves.cancelUploads() // frozen files would look settled
+	r.saves.cancelUploads() // the unchanging files of frozen ranks would look like a complete save
 	w.out.send(r.pause.report)
 	w.out.emit("Paused: %s", why)
 }
@@ -110,8 +111,8 @@ func (w *watchdog) maxRunEnd(r *run) time.Time {
 	if end.IsZero() || r.hasAllResults() {
 		return time.Time{}
 	}
-	if alone := w.contact.LeaseExpiresAt(); alone.After(end) {
-		return alone
+	if leaseEnd := w.contact.LeaseExpiresAt(); leaseEnd.After(end) {
+		return leaseEnd
 	}
 	return end
 }

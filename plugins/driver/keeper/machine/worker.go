@@ -2,10 +2,11 @@ package machine
 
 import "time"
 
-// worker holds the exits that a member withholds until member 0 has ended.
+// worker holds the exits that a member other than member 0 withholds until member 0 has ended.
 //
-// If the gang ends with member 0, a rank's failure is withheld. A head often disconnects its workers before it exits,
-// so only waiting distinguishes their resulting failure from a crash in mid-run.
+// If the gang ends with member 0, a rank's failure is withheld. A coordinating process on member 0 often disconnects
+// its workers before it exits, which makes them fail. Only waiting distinguishes such a failure from a crash in
+// mid-run.
 //
 // If member 0 runs mpirun, a rank's success is withheld, because mpirun may still start processes here.
 type worker struct {

@@ -8,8 +8,9 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// checkWorld returns why an order does not fit a lane's ranks, or "". The order's rank numbers count GPUs, as gangd does.
-func checkWorld(r *linkpb.Run, ranks, gpusPerRank int) string {
+// worldMismatch returns why an order does not fit a lane's ranks, or "". The order's rank numbers count GPUs and not
+// processes, as everywhere in the leader.
+func worldMismatch(r *linkpb.Run, ranks, gpusPerRank int) string {
 	first := int(r.GetFirstRank())
 	world := int(r.GetWorld())
 	gpus := ranks * gpusPerRank
@@ -30,14 +31,14 @@ func toProcessRanks(r *linkpb.Run, gpusPerRank int) *linkpb.Run {
 	if gpusPerRank == 1 {
 		return r
 	}
-	own := proto.CloneOf(r)
-	own.FirstRank = r.GetFirstRank() / uint32(gpusPerRank)
-	own.World = r.GetWorld() / uint32(gpusPerRank)
-	own.Peers = nil
+	converted := proto.CloneOf(r)
+	converted.FirstRank = r.GetFirstRank() / uint32(gpusPerRank)
+	converted.World = r.GetWorld() / uint32(gpusPerRank)
+	converted.Peers = nil
 	for gpu := 0; gpu < len(r.GetPeers()); gpu += gpusPerRank {
-		own.Peers = append(own.Peers, r.GetPeers()[gpu])
+		converted.Peers = append(converted.Peers, r.GetPeers()[gpu])
 	}
-	return own
+	return converted
 }
 
 func describeRanks(first uint32, ranks int) string {

@@ -35,7 +35,7 @@ func TestReports_UseProcessRanks(t *testing.T) {
 					}
 				}
 			}
-			words = append(words, m.closer.ending.reason)
+			words = append(words, m.closer.details.reason)
 		}
 		if got := strings.Join(words, "; "); got != want {
 			t.Errorf("processes = %q:\ngot  %s\nwant %s", processes, got, want)
@@ -75,7 +75,7 @@ func TestRun_RefusesAMismatchedWorld(t *testing.T) {
 	} {
 		r := memberOf(1)
 		corrupt(r)
-		if checkWorld(memberOf(1), 1, 4) != "" || checkWorld(r, 1, 4) == "" {
+		if worldMismatch(memberOf(1), 1, 4) != "" || worldMismatch(r, 1, 4) == "" {
 			t.Errorf("%s: the order %v was not refused, or a good one was", name, r)
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"unicode/utf16"
 )
 
-// separator matches what may differ between a value and the program's output: a line break, after which a
-// logger repeats its prefix, and a reference such as ${RANK}, which the keeper replaces.
+// separator matches the places at which the printed form of a secret may differ from its value. One is a line break,
+// after which a logger repeats its prefix. The other is a reference such as ${RANK}, which the keeper replaces.
 var separator = regexp.MustCompile(`[\r\n]|\$+\{[^{}]*\}`)
 
 var (

@@ -20,7 +20,7 @@ const MinBytes = 4
 const (
 	// filterBits is the base 2 logarithm of the size of Secrets.filter.
 	filterBits = 15
-	// maxStride keeps the filter sparse.
+	// maxStride limits how many hashes each text adds to the filter, so that the filter stays sparse.
 	maxStride = 16
 )
 
@@ -32,8 +32,8 @@ type Secrets struct {
 	// Wu-Manber algorithm, one miss therefore rules out stride positions of the input.
 	filter [1 << filterBits]bool
 	stride int
-	// starts holds the prefixes that are shorter than MinBytes.
-	starts map[string]bool
+	// shortPrefixes holds the texts' prefixes that are shorter than MinBytes.
+	shortPrefixes map[string]bool
 }
 
 // New returns the set of the values, in each form in which programs commonly print them. It returns
@@ -49,7 +49,7 @@ func New(values ...string) *Secrets {
 	}
 	slices.Sort(texts)
 
-	s := &Secrets{byHead: make(map[uint32][][]byte), starts: make(map[string]bool), stride: maxStride}
+	s := &Secrets{byHead: make(map[uint32][][]byte), shortPrefixes: make(map[string]bool), stride: maxStride}
 	for _, text := range texts {
 		s.stride = min(s.stride, len(text)-MinBytes+1)
 	}
@@ -66,7 +66,7 @@ func (s *Secrets) add(text []byte) {
 		s.filter[hash(headOf(text[offset:]))] = true
 	}
 	for n := 1; n < MinBytes; n++ {
-		s.starts[string(text[:n])] = true
+		s.shortPrefixes[string(text[:n])] = true
 	}
 }
 
@@ -110,7 +110,7 @@ func (s *Secrets) skip(text []byte, i int) int {
 // text is the incomplete beginning of one.
 func (s *Secrets) match(text []byte) (length int, incomplete bool) {
 	if len(text) < MinBytes {
-		return 0, s.starts[string(text)]
+		return 0, s.shortPrefixes[string(text)]
 	}
 	for _, secret := range s.byHead[headOf(text)] {
 		if bytes.HasPrefix(text, secret) {

@@ -7,8 +7,8 @@ type Stream struct {
 	secrets *Secrets
 	// text is the end of the input, from the first position at which a secret may still begin.
 	text []byte
-	// done counts the bytes at the start of text that have been returned or masked.
-	done int
+	// doneBytes counts the bytes at the start of text that have been returned or masked.
+	doneBytes int
 	// marked is true if the last of the done bytes was masked, so that an overlapping secret needs no further Marker.
 	marked bool
 }
@@ -25,14 +25,14 @@ func (s *Stream) Append(out, piece []byte) []byte {
 	i := s.secrets.skip(s.text, 0)
 	for ; i < len(s.text); i = s.secrets.skip(s.text, i+1) {
 		length, incomplete := s.secrets.match(s.text[i:])
-		out = s.cover(out, i, length)
+		out = s.mask(out, i, length)
 		if incomplete {
 			break
 		}
 	}
 	out = s.release(out, i)
 	s.text = append(s.text[:0], s.text[i:]...)
-	s.done -= i
+	s.doneBytes -= i
 	return out
 }
 
@@ -40,33 +40,33 @@ func (s *Stream) Append(out, piece []byte) []byte {
 func (s *Stream) Flush(out []byte) []byte {
 	for i := range s.text { // the beginning of one secret may contain another
 		length, _ := s.secrets.match(s.text[i:])
-		out = s.cover(out, i, length)
+		out = s.mask(out, i, length)
 	}
 	return s.release(out, len(s.text))
 }
 
-// cover masks length bytes at start.
-func (s *Stream) cover(out []byte, start, length int) []byte {
-	if length == 0 || start+length <= s.done {
+// mask replaces length bytes at start with a Marker, unless they overlap the previous masked bytes.
+func (s *Stream) mask(out []byte, start, length int) []byte {
+	if length == 0 || start+length <= s.doneBytes {
 		return out
 	}
 	out = s.release(out, start)
-	overlaps := s.marked && start < s.done
+	overlaps := s.marked && start < s.doneBytes
 	if !overlaps {
 		out = append(out, Marker...)
 	}
-	s.done = start + length
+	s.doneBytes = start + length
 	s.marked = true
 	return out
 }
 
 // release appends to out the unprocessed text before end.
 func (s *Stream) release(out []byte, end int) []byte {
-	if end <= s.done {
+	if end <= s.doneBytes {
 		return out
 	}
-	out = append(out, s.text[s.done:end]...)
-	s.done = end
+	out = append(out, s.text[s.doneBytes:end]...)
+	s.doneBytes = end
 	s.marked = false
 	return out
 }

@@ -10,21 +10,22 @@ import (
 )
 
 const (
-	memoryPoll       = 50 * time.Millisecond
-	minMemoryReserve = 32 << 20
+	memoryPollInterval = 50 * time.Millisecond
+	minMemoryReserve   = 32 << 20
 )
 
 // memoryWatch reports to the machine how close a lane that parks is to its memory limit.
 type memoryWatch struct {
-	// reserveBytes is what the ranks can still allocate while an eviction is in progress.
+	// reserveBytes is subtracted from the headroom, so that the ranks can still allocate memory while an eviction is
+	// in progress.
 	reserveBytes int64
 
-	mu     sync.Mutex // keeps the samples in order
-	posted int64
+	mu             sync.Mutex // keeps the samples in order
+	postedHeadroom int64
 }
 
 func (p *Parking) watchMemory(ctx context.Context) {
-	for p.Group.Memory != "" && retry.Sleep(ctx, memoryPoll) == nil {
+	for p.Group.Memory != "" && retry.Sleep(ctx, memoryPollInterval) == nil {
 		p.sampleMemory()
 	}
 }
@@ -42,8 +43,8 @@ func (p *Parking) sampleMemory() {
 		p.Log.Debug("failed to sample the lane's memory", "error", err)
 		return
 	}
-	if headroom := p.Lane.MemoryBytes - w.reserveBytes - used; headroom != w.posted || headroom < 0 {
-		w.posted = headroom
+	if headroom := p.Lane.MemoryBytes - w.reserveBytes - used; headroom != w.postedHeadroom || headroom < 0 {
+		w.postedHeadroom = headroom
 		p.Post(machine.MemorySampled{HeadroomBytes: headroom})
 	}
 }

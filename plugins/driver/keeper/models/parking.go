@@ -26,8 +26,8 @@ const (
 	envParkingDir  = "GANGD_PARKING_DIR"
 	envVersionsDir = "GANGD_VERSIONS_DIR"
 
-	// modifiedPoll is how often every file of the open models is checked.
-	modifiedPoll = 5 * time.Second
+	// fileCheckInterval is how often every file of the open models is checked for modification.
+	fileCheckInterval = 5 * time.Second
 )
 
 // Parking is the launch.Hook that holds the resources of a lane's models. The machine decides which models the lane has.
@@ -43,10 +43,10 @@ type Parking struct {
 	// dir is nil unless the runner was offered parking.
 	dir atomic.Pointer[parkingDir]
 	// current is the model that the lane was opened for, or the one that it woke last.
-	current  atomic.Pointer[runner.Model]
-	accepted atomic.Bool
-	memory   memoryWatch
-	open     table[int, openModel]
+	current    atomic.Pointer[runner.Model]
+	accepted   atomic.Bool
+	memory     memoryWatch
+	openModels table[int, openModel]
 }
 
 type openModel struct {
@@ -65,8 +65,8 @@ func (p *Parking) PrepareLane(_ context.Context, a machine.Prepare, d *launch.La
 			// The reserve comes out of the runner's part of the limit, so that the whole budget stays usable.
 			p.memory.reserveBytes = max((p.Lane.MemoryBytes-budget)/8, minMemoryReserve)
 			p.dir.Store(dir)
-			d.ParkingDir = dir.path
-			d.VersionsDir = dir.versions
+			d.ParkingDir = dir.rankPath
+			d.VersionsDir = dir.versionsDir
 		}
 	}
 	d.ModelEnv = p.Env()
@@ -95,8 +95,8 @@ func (p *Parking) Env() map[string]string {
 	env := map[string]string{runner.EnvModel: model.Name, runner.EnvModelDir: model.Dir, runner.EnvModelVersion: model.Version}
 	if dir := p.dir.Load(); dir != nil {
 		env[runner.EnvParking] = "1"
-		env[envParkingDir] = dir.path
-		env[envVersionsDir] = dir.versions
+		env[envParkingDir] = dir.rankPath
+		env[envVersionsDir] = dir.versionsDir
 	}
 	maps.DeleteFunc(env, func(_, value string) bool { return value == "" })
 	return env
@@ -113,7 +113,7 @@ func (p *Parking) Perform(ctx context.Context, a machine.Action, user *process.C
 		go func() { p.Post(p.openModel(a, user)) }()
 	case machine.Broadcast:
 		if wake, is := a.Message.(runner.Wake); is {
-			model := p.open.snapshot()[wake.ID].model
+			model := p.openModels.snapshot()[wake.ID].model
 			p.current.Store(&model)
 		}
 	case machine.MeasureModel:
@@ -155,12 +155,12 @@ func (p *Parking) openModel(a machine.OpenModel, user *process.Credential) machi
 	if e.Err == nil {
 		e.SharedDir, e.Err = dir.makeShared(a.ID, user)
 	}
-	p.open.put(a.ID, openModel{runner.Model{Name: a.Name, Version: a.Version, Dir: e.Dir}, lease})
+	p.openModels.put(a.ID, openModel{runner.Model{Name: a.Name, Version: a.Version, Dir: e.Dir}, lease})
 	return e
 }
 
 func (p *Parking) closeModel(id int) {
-	model, isOpen := p.open.take(id)
+	model, isOpen := p.openModels.take(id)
 	if !isOpen {
 		return
 	}
@@ -174,7 +174,7 @@ func (p *Parking) closeModel(id int) {
 
 // closeModels frees the memory of a lane whose ranks have ended.
 func (p *Parking) closeModels(laneDir lane.Dir) {
-	for id := range p.open.snapshot() {
+	for id := range p.openModels.snapshot() {
 		p.closeModel(id)
 	}
 	if err := laneDir.RemoveSharedMemory(); err != nil {
@@ -184,7 +184,7 @@ func (p *Parking) closeModels(laneDir lane.Dir) {
 
 // postDamagedModels posts ModelDiscarded for each open model whose lease fails a check.
 func (p *Parking) postDamagedModels(check func(*cache.Lease) error) {
-	open := p.open.snapshot()
+	open := p.openModels.snapshot()
 	for _, id := range slices.Sorted(maps.Keys(open)) {
 		if lease := open[id].lease; lease != nil {
 			if err := check(lease); err != nil {
@@ -195,9 +195,9 @@ func (p *Parking) postDamagedModels(check func(*cache.Lease) error) {
 }
 
 func (p *Parking) watchModelFiles(ctx context.Context) {
-	for waited := discardPoll; retry.Sleep(ctx, discardPoll) == nil; waited += discardPoll {
+	for waited := discardPollInterval; retry.Sleep(ctx, discardPollInterval) == nil; waited += discardPollInterval {
 		p.postDamagedModels((*cache.Lease).CheckDiscards)
-		if waited%modifiedPoll == 0 {
+		if waited%fileCheckInterval == 0 {
 			p.postDamagedModels((*cache.Lease).CheckFiles)
 		}
 	}

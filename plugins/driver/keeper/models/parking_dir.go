@@ -21,39 +21,40 @@ const tmpfsSlack = 64 << 20
 // parkingDir is the directory in RAM that holds a lane's shared directories. It belongs to the keeper's user, so
 // ranks control only the content of the shared directories.
 type parkingDir struct {
-	// path is where the ranks see the directory, and own is where the keeper sees it.
-	path, own string
+	// rankPath is where the ranks see the directory, and keeperPath is where the keeper sees it.
+	rankPath, keeperPath string
 	// tmpfs is nil if the directory is in /dev/shm.
 	tmpfs *process.Tmpfs
-	// versions is the cache's directory, if the ranks see it. Otherwise each model is mounted in tmpfs.
-	versions string
+	// versionsDir is the cache's directory of model versions, if the ranks can see it. If it is empty, each model is
+	// mounted in tmpfs.
+	versionsDir string
 }
 
 func (p *Parking) makeParkingDir(laneDir lane.Dir, budgetBytes int64) (*parkingDir, error) {
 	d := new(parkingDir)
 	var err error
 	if p.Lane.SeesMounts() || p.Lane.RunAsTenant {
-		d.path = laneDir.ParkingMount()
-		err = os.Mkdir(d.path, 0o711)
+		d.rankPath = laneDir.ParkingMount()
+		err = os.Mkdir(d.rankPath, 0o711)
 		if err == nil {
-			d.tmpfs, err = p.Spawner.MountTmpfs(d.path, budgetBytes+tmpfsSlack)
+			d.tmpfs, err = p.Spawner.MountTmpfs(d.rankPath, budgetBytes+tmpfsSlack)
 		}
 	}
 	switch {
 	case d.tmpfs != nil:
-		d.own = d.tmpfs.Path()
+		d.keeperPath = d.tmpfs.Path()
 	case p.Lane.RunAsTenant: // such a lane's ranks do not see the host's /dev/shm
 		return nil, err
 	default:
-		d.path, err = laneDir.MakeSharedMemory()
+		d.rankPath, err = laneDir.MakeSharedMemory()
 		if err != nil {
 			return nil, err
 		}
-		d.own = d.path
-		p.warnOfSmallTmpfs(d.path, budgetBytes)
+		d.keeperPath = d.rankPath
+		p.warnOfSmallTmpfs(d.rankPath, budgetBytes)
 	}
 	if !p.Lane.RunAsTenant {
-		d.versions = p.protectVersions()
+		d.versionsDir = p.protectVersions()
 	}
 	return d, nil
 }
@@ -75,7 +76,7 @@ func (p *Parking) protectVersions() string {
 	if _, err := os.Stat(dir); err != nil || p.Lane.Node.WeightsDir == "" {
 		return ""
 	}
-	protect(p.Spawner, dir, p.Log)
+	mountReadOnly(p.Spawner, dir, p.Log)
 	return dir
 }
 
@@ -84,27 +85,27 @@ func filesName(id int) string  { return fmt.Sprintf("model-%d", id) }
 
 // makeShared creates a model's shared directory, and returns its path for the ranks.
 func (d *parkingDir) makeShared(id int, user *process.Credential) (string, error) {
-	own := filepath.Join(d.own, sharedName(id))
-	err := os.Mkdir(own, 0o700)
+	dir := filepath.Join(d.keeperPath, sharedName(id))
+	err := os.Mkdir(dir, 0o700)
 	if err == nil && user != nil {
-		err = os.Lchown(own, user.UID, user.GID)
+		err = os.Lchown(dir, user.UID, user.GID)
 	}
 	if err != nil {
 		return "", fmt.Errorf("create the model's shared directory: %w", err)
 	}
-	return filepath.Join(d.path, sharedName(id)), nil
+	return filepath.Join(d.rankPath, sharedName(id)), nil
 }
 
 // expose returns the path at which running ranks can read a cached version.
 func (d *parkingDir) expose(id int, dir string) (string, error) {
-	if d.versions != "" || d.tmpfs == nil {
+	if d.versionsDir != "" || d.tmpfs == nil {
 		return dir, nil
 	}
-	return filepath.Join(d.path, filesName(id)), d.tmpfs.MountReadOnly(dir, filesName(id))
+	return filepath.Join(d.rankPath, filesName(id)), d.tmpfs.MountReadOnly(dir, filesName(id))
 }
 
 func (d *parkingDir) sharedBytes(id int) (int64, error) {
-	bytes, err := allocdir.Size(d.own, sharedName(id))
+	bytes, err := allocdir.Size(d.keeperPath, sharedName(id))
 	if err != nil {
 		return 0, fmt.Errorf("measure the model's shared directory: %w", err)
 	}
@@ -113,7 +114,7 @@ func (d *parkingDir) sharedBytes(id int) (int64, error) {
 
 // remove undoes makeShared and expose.
 func (d *parkingDir) remove(id int) error {
-	err := allocdir.RemoveAll(d.own, sharedName(id))
+	err := allocdir.RemoveAll(d.keeperPath, sharedName(id))
 	if d.tmpfs != nil {
 		if unmountErr := d.tmpfs.Unmount(filesName(id)); !errors.Is(unmountErr, fs.ErrNotExist) {
 			err = errors.Join(err, unmountErr)

@@ -19,7 +19,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-const discardPoll = time.Second
+// discardPollInterval is how often the keeper checks whether the cache has discarded a leased version as damaged.
+const discardPollInterval = time.Second
 
 // Pins is the launch.Hook that leases the lane's versions in the node's cache until the keeper exits.
 type Pins struct {
@@ -39,7 +40,7 @@ func (p *Pins) PrepareLane(ctx context.Context, a machine.Prepare, d *launch.Lan
 			}
 			p.leases.put(kind, lease)
 		}
-		protect(p.Spawner, p.dir(kind), d.Log)
+		mountReadOnly(p.Spawner, p.dir(kind), d.Log)
 	}
 	if len(a.For.GetPins()) > 0 && !a.AfterReset {
 		go p.watch(ctx)
@@ -67,7 +68,7 @@ func (h FileCheck) PrepareRun(_ context.Context, d *launch.RunDraft) error {
 	return h.Pins.check((*cache.Lease).CheckFiles)
 }
 
-func protect(spawner *process.Spawner, dir string, log hclog.Logger) {
+func mountReadOnly(spawner *process.Spawner, dir string, log hclog.Logger) {
 	if err := spawner.MountReadOnly(dir); err != nil {
 		log.Warn("only file permissions protect the cached files from the runner", "error", err)
 	}
@@ -90,7 +91,7 @@ func (p *Pins) check(check func(*cache.Lease) error) error {
 
 // watch posts PinDiscarded once, unless ctx ends first.
 func (p *Pins) watch(ctx context.Context) {
-	for retry.Sleep(ctx, discardPoll) == nil {
+	for retry.Sleep(ctx, discardPollInterval) == nil {
 		if p.postDiscard() {
 			return
 		}

@@ -32,9 +32,11 @@ const (
 	KindLane DirKind = "lane"
 	// KindCheckpoint is like KindRun, but its files are stored separately from the output.
 	KindCheckpoint DirKind = "checkpoint"
-	// KindScratch is not output, but a link in the output can deliver a file or directory from it.
+	// KindScratch is not output. But if a symbolic link in the output points to one of its files or directories, that
+	// is delivered.
 	KindScratch DirKind = "scratch"
-	// KindInput holds the run's inputs. A link in the output can deliver a file from it, but not a directory.
+	// KindInput holds the run's inputs. If a symbolic link in the output points to one of its files, that file is
+	// delivered. Its directories are not.
 	KindInput DirKind = "given"
 )
 

@@ -10,8 +10,8 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// WriteWindow is how long after its last contact with the leader a keeper may change the blob
-// store, which checks no fence. The leader waits at least as long before it replaces an attempt.
+// WriteWindow is how long a keeper may change the blob store after its last contact with the leader. The limit is
+// needed because the store checks no fence. The leader waits at least as long before it replaces an attempt.
 const WriteWindow = 3 * time.Second
 
 // Contact is the state of a keeper's link. The zero value has had no contact with gangd.
@@ -22,9 +22,9 @@ type Contact struct {
 	lease    time.Duration
 	// confirmed is true if the agent on the current stream has admitted the lane, and still leads.
 	confirmed bool
-	// leaderAt is the time of the leader's last renewal. Orders do not count, because the leader also sends them to a
-	// host from which it receives nothing.
-	leaderAt time.Time
+	// leaderRenewedAt is the time of the leader's last lease renewal. Orders do not count as contact, because the
+	// leader also sends them to a host from which it receives nothing.
+	leaderRenewedAt time.Time
 }
 
 // Term returns the newest term in which an order was accepted.
@@ -61,25 +61,25 @@ func (c *Contact) Admitted() { c.confirmed = true }
 // Refused records the leader's refusal to admit the lane, which ends the write window immediately.
 func (c *Contact) Refused() {
 	c.confirmed = false
-	c.leaderAt = time.Time{}
+	c.leaderRenewedAt = time.Time{}
 }
 
 // Renew records a lease renewal that any agent has sent in a term. If millis is 0, the default lease applies.
 func (c *Contact) Renew(now time.Time, millis uint32, term gang.Sealed) {
 	c.lease = cmp.Or(time.Duration(millis)*time.Millisecond, link.Lease)
 	if c.confirmed && term.Fence == c.term.Fence {
-		c.leaderAt = now
+		c.leaderRenewedAt = now
 	}
 }
 
 // LeaderRenewedAt returns the time of the leader's last renewal.
-func (c *Contact) LeaderRenewedAt() time.Time { return c.leaderAt }
+func (c *Contact) LeaderRenewedAt() time.Time { return c.leaderRenewedAt }
 
 // LeaseExpiresAt returns when the keeper stops expecting orders, and applies the run's limits itself.
-func (c *Contact) LeaseExpiresAt() time.Time { return c.leaderAt.Add(c.lease) }
+func (c *Contact) LeaseExpiresAt() time.Time { return c.leaderRenewedAt.Add(c.lease) }
 
 // WritableUntil returns the time until which the keeper may commit writes and deletions in the blob store.
-func (c *Contact) WritableUntil() time.Time { return c.leaderAt.Add(WriteWindow) }
+func (c *Contact) WritableUntil() time.Time { return c.leaderRenewedAt.Add(WriteWindow) }
 
 // LostAfter returns a run's lost_after. It is at least as long as the lease, which outlasts a failover.
 func (c *Contact) LostAfter(run *linkpb.Run) time.Duration {

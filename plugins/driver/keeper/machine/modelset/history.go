@@ -10,8 +10,8 @@ type history []record
 
 type record struct {
 	key Key
-	// bytes is the model's measured size, or the size that a load which exceeded its limit would have needed. It is 0
-	// if unknown.
+	// bytes is the model's measured size. If a load exceeded its memory limit, it is the size that the load would
+	// have needed. It is 0 if unknown.
 	bytes int64
 	// failures counts the model's consecutive failed background loads.
 	failures int

@@ -19,141 +19,142 @@ const (
 
 // inventory lists the models of a lane, accounts for their memory, and sends the orders that change their states.
 type inventory struct {
-	clock   Clock
-	actions Actions
-	ranks   int
-	budget  int64
+	clock       Clock
+	actions     Actions
+	ranks       int
+	budgetBytes int64
 
-	all      []*model
-	lastID   int
-	ranking  []string // the most valuable model first
-	headroom int64    // the latest sample
+	all           []*model
+	lastID        int
+	ranking       []string // the most valuable model first
+	headroomBytes int64    // how many more bytes the lane can safely use, as of the latest sample
 }
 
-func (v *inventory) first(match func(*model) bool) *model {
-	if i := slices.IndexFunc(v.all, match); i >= 0 {
-		return v.all[i]
+func (inv *inventory) first(match func(*model) bool) *model {
+	if i := slices.IndexFunc(inv.all, match); i >= 0 {
+		return inv.all[i]
 	}
 	return nil
 }
 
-func (v *inventory) in(state state) *model {
-	return v.first(func(x *model) bool { return x.state == state })
+// firstInState returns a model that is in the given state, or nil.
+func (inv *inventory) firstInState(state state) *model {
+	return inv.first(func(m *model) bool { return m.state == state })
 }
 
 // find returns the usable copy of a model, or nil.
-func (v *inventory) find(key Key) *model {
-	return v.first(func(x *model) bool { return x.key == key && !x.isUnloading() })
+func (inv *inventory) find(key Key) *model {
+	return inv.first(func(m *model) bool { return m.key == key && !m.isUnloading() })
 }
 
-// expecting returns the model with an ID if it is in the given state, in which a response is expected. Otherwise it
-// returns nil.
-func (v *inventory) expecting(id int, state state) *model {
-	return v.first(func(x *model) bool { return x.id == id && x.state == state })
+// findInState returns the model with the given ID if it is in the given state, and otherwise nil.
+func (inv *inventory) findInState(id int, state state) *model {
+	return inv.first(func(m *model) bool { return m.id == id && m.state == state })
 }
 
-func (v *inventory) setRanking(ranking []string) { v.ranking = ranking }
+func (inv *inventory) setRanking(ranking []string) { inv.ranking = ranking }
 
-func (v *inventory) isRanked(x *model) bool { return slices.Contains(v.ranking, x.key.Ref) }
+func (inv *inventory) isRanked(m *model) bool { return slices.Contains(inv.ranking, m.key.Ref) }
 
 // byValue returns the models, the least valuable first.
-func (v *inventory) byValue() []*model {
-	rank := func(x *model) int {
-		if i := slices.Index(v.ranking, x.key.Ref); i >= 0 {
+func (inv *inventory) byValue() []*model {
+	position := func(m *model) int {
+		if i := slices.Index(inv.ranking, m.key.Ref); i >= 0 {
 			return i
 		}
-		return len(v.ranking)
+		return len(inv.ranking)
 	}
-	order := slices.Clone(v.all)
-	slices.SortStableFunc(order, func(a, b *model) int { return cmp.Or(rank(b)-rank(a), a.since.Compare(b.since)) })
+	order := slices.Clone(inv.all)
+	slices.SortStableFunc(order, func(a, b *model) int { return cmp.Or(position(b)-position(a), a.since.Compare(b.since)) })
 	return order
 }
 
 // freeBytes returns the unused part of the budget once all evictions have ended.
-func (v *inventory) freeBytes() int64 {
-	free := v.budget
-	for _, x := range v.all {
-		if !x.isUnloading() {
-			free -= x.chargedBytes()
+func (inv *inventory) freeBytes() int64 {
+	free := inv.budgetBytes
+	for _, m := range inv.all {
+		if !m.isUnloading() {
+			free -= m.chargedBytes()
 		}
 	}
 	return free
 }
 
-func (v *inventory) setHeadroom(bytes int64) { v.headroom = bytes }
+func (inv *inventory) setHeadroom(bytes int64) { inv.headroomBytes = bytes }
 
 // expectedHeadroom returns the headroom once the recent evictions have ended.
-func (v *inventory) expectedHeadroom() int64 {
-	headroom := v.headroom
-	for _, x := range v.all {
-		if x.isUnloading() && v.clock.Now().Sub(x.since) < freeingTime {
-			headroom += x.bytes
+func (inv *inventory) expectedHeadroom() int64 {
+	headroom := inv.headroomBytes
+	for _, m := range inv.all {
+		if m.isUnloading() && inv.clock.Now().Sub(m.since) < freeingTime {
+			headroom += m.bytes
 		}
 	}
 	return headroom
 }
 
-// full reports whether the lane holds as many models as it may, not counting models that wait for memory.
-func (v *inventory) full() bool {
+// isFull reports whether the lane holds the maximum number of models. Models that wait for memory do not count.
+func (inv *inventory) isFull() bool {
 	held := 0
-	for _, x := range v.all {
-		if x.state > opened && !x.isUnloading() {
+	for _, m := range inv.all {
+		if m.state > opened && !m.isUnloading() {
 			held++
 		}
 	}
 	return held > gang.MaxParkedModels
 }
 
-func (v *inventory) open(key Key, background bool) {
-	v.lastID++
-	v.all = append(v.all, &model{id: v.lastID, key: key, background: background, since: v.clock.Now()})
-	v.actions.Open(v.lastID, gang.ModelName(key.Ref), key.Version)
+func (inv *inventory) open(key Key, background bool) {
+	inv.lastID++
+	inv.all = append(inv.all, &model{id: inv.lastID, key: key, background: background, since: inv.clock.Now()})
+	inv.actions.Open(inv.lastID, gang.ModelName(key.Ref), key.Version)
 }
 
 // load reads a model into at most maxBytes of host RAM or, if that is 0, straight onto the GPUs.
-func (v *inventory) load(x *model, maxBytes int64) {
+func (inv *inventory) load(m *model, maxBytes int64) {
 	load := runner.Load{
-		ID:         x.id,
+		ID:         m.id,
 		MaxBytes:   maxBytes,
-		Background: x.background,
-		Model:      runner.Model{Name: gang.ModelName(x.key.Ref), Version: x.key.Version, Dir: x.files.Dir},
+		Background: m.background,
+		Model:      runner.Model{Name: gang.ModelName(m.key.Ref), Version: m.key.Version, Dir: m.files.Dir},
 	}
 	if maxBytes > 0 {
-		load.SharedDir = x.files.SharedDir
+		load.SharedDir = m.files.SharedDir
 	}
-	x.reservedBytes = maxBytes
-	x.direct = maxBytes == 0
-	v.order(x, loading, load)
+	m.reservedBytes = maxBytes
+	m.direct = maxBytes == 0
+	inv.sendOrder(m, loading, load)
 }
 
-func (v *inventory) wake(x *model) { v.order(x, waking, runner.Wake{ID: x.id}) }
+func (inv *inventory) wake(m *model) { inv.sendOrder(m, waking, runner.Wake{ID: m.id}) }
 
-func (v *inventory) evict(x *model) {
-	switch x.state {
+func (inv *inventory) evict(m *model) {
+	switch m.state {
 	case evicting, closing:
 	case opening:
-		x.unwanted = true
+		m.unwanted = true
 	case opened:
-		v.close(x)
+		inv.close(m)
 	default:
-		x.blocking = x.direct || x.state >= waking || x.state == loading && !x.background
-		x.since = v.clock.Now()
-		v.order(x, evicting, runner.Evict{ID: x.id})
+		m.blocking = m.direct || m.state >= waking || m.state == loading && !m.background
+		m.since = inv.clock.Now()
+		inv.sendOrder(m, evicting, runner.Evict{ID: m.id})
 	}
 }
 
-func (v *inventory) order(x *model, next state, message runner.Message) {
-	x.state = next
-	x.responded = make([]bool, v.ranks)
-	v.actions.Broadcast(message)
+// sendOrder broadcasts an order about a model, and moves the model to the state in which it awaits the responses.
+func (inv *inventory) sendOrder(m *model, next state, message runner.Message) {
+	m.state = next
+	m.responded = make([]bool, inv.ranks)
+	inv.actions.Broadcast(message)
 }
 
-func (v *inventory) close(x *model) {
-	x.state = closing
-	x.blocking = false
-	v.actions.Close(x.id)
+func (inv *inventory) close(m *model) {
+	m.state = closing
+	m.blocking = false
+	inv.actions.Close(m.id)
 }
 
-func (v *inventory) remove(x *model) {
-	v.all = slices.DeleteFunc(v.all, func(other *model) bool { return other == x })
+func (inv *inventory) remove(m *model) {
+	inv.all = slices.DeleteFunc(inv.all, func(other *model) bool { return other == m })
 }

@@ -20,7 +20,7 @@ type state int
 
 const (
 	opening state = iota
-	opened        // waits for free memory
+	opened        // the model waits for free memory
 	loading
 	measuring
 	parked
@@ -55,19 +55,19 @@ type model struct {
 	blocking bool
 }
 
-func (x *model) isUnloading() bool { return x.state >= evicting }
+func (m *model) isUnloading() bool { return m.state >= evicting }
 
-func (x *model) blocks() bool { return x.blocking }
+func (m *model) blocks() bool { return m.blocking }
 
-func (x *model) chargedBytes() int64 { return x.reservedBytes + x.bytes }
+func (m *model) chargedBytes() int64 { return m.reservedBytes + m.bytes }
 
 // recordResponse records a rank's response, and reports whether all ranks have responded.
-func (x *model) recordResponse(local int) bool {
-	x.responded[local] = true
-	return !slices.Contains(x.responded, false)
+func (m *model) recordResponse(local int) bool {
+	m.responded[local] = true
+	return !slices.Contains(m.responded, false)
 }
 
-func (x *model) park(now time.Time) {
-	x.state = parked
-	x.since = now
+func (m *model) park(now time.Time) {
+	m.state = parked
+	m.since = now
 }

@@ -42,10 +42,10 @@ func (b *preloadBackoff) expire(now time.Time) {
 // Preload evicts the named models, and loads another in the background unless its Ref is empty.
 // A lane loads one model at a time in the background.
 func (s *Set) Preload(key Key, evict []string) {
-	for _, x := range s.models.all {
-		needed := s.switching.targets(x) || x.state == active && s.switching == nil
-		if !needed && slices.Contains(evict, x.key.Ref) {
-			x.unwanted = true
+	for _, m := range s.models.all {
+		needed := s.switching.targets(m) || m.state == active && s.switching == nil
+		if !needed && slices.Contains(evict, m.key.Ref) {
+			m.unwanted = true
 		}
 	}
 	s.evictUnwanted()
@@ -53,7 +53,7 @@ func (s *Set) Preload(key Key, evict []string) {
 	if key.Ref == "" || s.preloading() != nil || !s.mayPreload() {
 		return
 	}
-	held := s.models.first(func(x *model) bool { return x.key.Ref == key.Ref && !x.isUnloading() }) != nil
+	held := s.models.first(func(m *model) bool { return m.key.Ref == key.Ref && !m.isUnloading() }) != nil
 	switchingToIt := s.switching != nil && s.switching.Key.Ref == key.Ref
 	if !held && !switchingToIt {
 		s.models.open(key, true)
@@ -61,57 +61,57 @@ func (s *Set) Preload(key Key, evict []string) {
 }
 
 func (s *Set) mayPreload() bool {
-	direct := s.models.first(func(x *model) bool { return x.direct && !x.isUnloading() })
+	direct := s.models.first(func(m *model) bool { return m.direct && !m.isUnloading() })
 	return s.backoff.allows() && direct == nil
 }
 
 // preloading returns the unfinished background load that no switch waits for, or nil.
 func (s *Set) preloading() *model {
-	return s.models.first(func(x *model) bool {
-		return x.background && x.state < parked && !x.unwanted && !s.switching.targets(x)
+	return s.models.first(func(m *model) bool {
+		return m.background && m.state < parked && !m.unwanted && !s.switching.targets(m)
 	})
 }
 
 func (s *Set) advancePreload() {
-	x := s.preloading()
-	if x == nil || x.state != opened || s.models.first((*model).isUnloading) != nil {
+	m := s.preloading()
+	if m == nil || m.state != opened || s.models.first((*model).isUnloading) != nil {
 		return
 	}
-	available := min(s.models.freeBytes(), s.models.headroom)
-	if available >= s.estimate(x) && !s.models.full() && s.mayPreload() {
-		s.models.load(x, available)
+	available := min(s.models.freeBytes(), s.models.headroomBytes)
+	if available >= s.estimatedBytes(m) && !s.models.isFull() && s.mayPreload() {
+		s.models.load(m, available)
 	} else {
-		s.declinePreload(x)
+		s.declinePreload(m)
 	}
 }
 
 func (s *Set) abandonPreload() {
-	if x := s.preloading(); x != nil && x.state == loading {
-		s.models.evict(x)
+	if m := s.preloading(); m != nil && m.state == loading {
+		s.models.evict(m)
 	}
 }
 
 // declinePreload drops a model that does not fit. The pause keeps the leader from requesting it again immediately.
-func (s *Set) declinePreload(x *model) {
-	s.models.evict(x)
+func (s *Set) declinePreload(m *model) {
+	s.models.evict(m)
 	s.backoff.pause(s.clock.Now(), PreloadPause)
 }
 
-func (s *Set) preloadFailed(x *model, f Failure) {
+func (s *Set) preloadFailed(m *model, f Failure) {
 	if f.Class == runner.ClassUnsupported {
 		s.backoff.disable()
 		return
 	}
-	known := s.history.get(x.key)
-	s.backoff.pause(s.clock.Now(), PreloadPause<<min(known.failures, maxPreloadDoublings))
-	known.failures++
-	s.history.put(known)
-	s.actions.Warn(fmt.Sprintf("Failed to load model %s in the background: %v", x.key.Ref, f))
+	entry := s.history.get(m.key)
+	s.backoff.pause(s.clock.Now(), PreloadPause<<min(entry.failures, maxPreloadDoublings))
+	entry.failures++
+	s.history.put(entry)
+	s.actions.Warn(fmt.Sprintf("Failed to load model %s in the background: %v", m.key.Ref, f))
 }
 
 func (s *Set) preloadDeadline() time.Time {
-	if x := s.preloading(); x != nil {
-		return x.since.Add(s.preloadTimeout)
+	if m := s.preloading(); m != nil {
+		return m.since.Add(s.preloadTimeout)
 	}
 	return time.Time{}
 }
@@ -119,7 +119,7 @@ func (s *Set) preloadDeadline() time.Time {
 func (s *Set) expirePreload() {
 	now := s.clock.Now()
 	s.backoff.expire(now)
-	if x := s.preloading(); x != nil && !now.Before(s.preloadDeadline()) {
-		s.loadFailed(x, Failure{Err: fmt.Errorf("timed out after %v", s.preloadTimeout)})
+	if m := s.preloading(); m != nil && !now.Before(s.preloadDeadline()) {
+		s.loadFailed(m, Failure{Err: fmt.Errorf("timed out after %v", s.preloadTimeout)})
 	}
 }

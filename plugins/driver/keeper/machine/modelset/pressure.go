@@ -14,8 +14,8 @@ func (s *Set) Sampled(headroomBytes int64) {
 	s.evictParked(relieved)
 
 	// During a load, the active model runs nothing, so it can be evicted too.
-	target := s.models.first(func(x *model) bool { return x.state == loading && s.switching.targets(x) })
-	current := s.models.in(active)
+	target := s.models.first(func(m *model) bool { return m.state == loading && s.switching.targets(m) })
+	current := s.models.firstInState(active)
 	if current != nil && target != nil && !relieved() {
 		s.models.evict(current)
 	}

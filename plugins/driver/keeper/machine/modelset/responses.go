@@ -26,134 +26,135 @@ func (f Failure) String() string {
 
 // Opened records the result of Actions.Open.
 func (s *Set) Opened(id int, files Files, err error) {
-	x := s.models.expecting(id, opening)
-	if x == nil {
+	m := s.models.findInState(id, opening)
+	if m == nil {
 		return
 	}
-	x.state = opened
-	x.files = files
+	m.state = opened
+	m.files = files
 	if err != nil {
-		s.loadFailed(x, Failure{Err: err})
+		s.loadFailed(m, Failure{Err: err})
 	}
 }
 
 // Loaded records a rank's response to runner.Load.
 func (s *Set) Loaded(local int, msg runner.Loaded) {
-	x := s.models.expecting(msg.ID, loading)
-	if x == nil || x.responded[local] {
+	m := s.models.findInState(msg.ID, loading)
+	if m == nil || m.responded[local] {
 		return
 	}
-	if !x.direct {
-		x.privateBytes += msg.Bytes
+	if !m.direct {
+		m.privateBytes += msg.Bytes
 	}
-	if x.recordResponse(local) {
-		x.state = measuring
-		s.actions.Measure(x.id)
+	if m.recordResponse(local) {
+		m.state = measuring
+		s.actions.Measure(m.id)
 	}
 }
 
 // Measured records the result of Actions.Measure.
 func (s *Set) Measured(id int, sharedBytes int64, err error) {
-	x := s.models.expecting(id, measuring)
-	if x == nil {
+	m := s.models.findInState(id, measuring)
+	if m == nil {
 		return
 	}
 	if err != nil {
-		s.loadFailed(x, Failure{Err: err})
+		s.loadFailed(m, Failure{Err: err})
 		return
 	}
-	x.park(s.clock.Now())
-	if x.direct {
+	m.park(s.clock.Now())
+	if m.direct {
 		return
 	}
-	x.reservedBytes = 0
-	x.bytes = sharedBytes + x.privateBytes
-	s.history.put(record{key: x.key, bytes: x.bytes})
+	m.reservedBytes = 0
+	m.bytes = sharedBytes + m.privateBytes
+	s.history.put(record{key: m.key, bytes: m.bytes})
 	switch {
 	case s.models.freeBytes() >= 0:
-	case !s.switching.targets(x):
-		s.declinePreload(x)
-	case x.bytes > s.models.budget:
-		s.models.evict(x) // it is then loaded again, directly onto the GPUs
+	case !s.switching.targets(m):
+		s.declinePreload(m)
+	case m.bytes > s.models.budgetBytes:
+		s.models.evict(m) // it is then loaded again, directly onto the GPUs
 	}
 }
 
 // Waking reports whether a model is being woken, and which ranks have responded.
 func (s *Set) Waking(id int) (responded []bool, ok bool) {
-	x := s.models.expecting(id, waking)
-	if x == nil {
+	m := s.models.findInState(id, waking)
+	if m == nil {
 		return nil, false
 	}
-	return slices.Clone(x.responded), true
+	return slices.Clone(m.responded), true
 }
 
 // Woke records a rank's response to runner.Wake.
 func (s *Set) Woke(local, id int) {
-	x := s.models.expecting(id, waking)
-	if x != nil && x.recordResponse(local) {
-		x.state = active
+	m := s.models.findInState(id, waking)
+	if m != nil && m.recordResponse(local) {
+		m.state = active
 	}
 }
 
 // Failed records a rank's error in response to runner.Load or runner.Wake.
 func (s *Set) Failed(local int, msg runner.ModelError) {
 	f := Failure{Local: local, Class: msg.Class, Message: msg.Message}
-	if x := s.models.expecting(msg.ID, waking); x != nil {
-		s.wakeFailed(x, f)
+	if m := s.models.findInState(msg.ID, waking); m != nil {
+		s.wakeFailed(m, f)
 		return
 	}
-	x := s.models.expecting(msg.ID, loading)
+	m := s.models.findInState(msg.ID, loading)
 	switch {
-	case x == nil:
-	case msg.Class == runner.ClassTooLarge && !x.direct:
+	case m == nil:
+	case msg.Class == runner.ClassTooLarge && !m.direct:
 		// Each attempt gets more memory than the last, even if the runner understates its need.
-		s.history.put(record{key: x.key, bytes: max(msg.Bytes, x.reservedBytes+1)})
-		if !s.switching.targets(x) {
-			s.declinePreload(x)
+		s.history.put(record{key: m.key, bytes: max(msg.Bytes, m.reservedBytes+1)})
+		if !s.switching.targets(m) {
+			s.declinePreload(m)
 		}
-		s.models.evict(x)
+		s.models.evict(m)
 	default:
-		s.loadFailed(x, f)
+		s.loadFailed(m, f)
 	}
 }
 
-// loadFailed lets a switch that waited for a background load try again in the foreground.
-func (s *Set) loadFailed(x *model, f Failure) {
-	if x.background {
-		s.preloadFailed(x, f)
-	} else if s.switching.targets(x) {
+// loadFailed records the failure of a load, and evicts the model. The failure of a background load does not fail a
+// switch that waited for it. That switch tries again in the foreground.
+func (s *Set) loadFailed(m *model, f Failure) {
+	if m.background {
+		s.preloadFailed(m, f)
+	} else if s.switching.targets(m) {
 		s.switching.Failure = &f
 	}
-	s.models.evict(x)
+	s.models.evict(m)
 }
 
 // Evicted records a rank's response to runner.Evict.
 func (s *Set) Evicted(local, id int) {
-	x := s.models.expecting(id, evicting)
-	if x != nil && x.recordResponse(local) {
-		s.models.close(x)
+	m := s.models.findInState(id, evicting)
+	if m != nil && m.recordResponse(local) {
+		s.models.close(m)
 	}
 }
 
 // Closed records the result of Actions.Close.
 func (s *Set) Closed(id int) {
-	if x := s.models.expecting(id, closing); x != nil {
-		s.models.remove(x)
+	if m := s.models.findInState(id, closing); m != nil {
+		s.models.remove(m)
 	}
 }
 
 // Discard evicts a model whose files were damaged. It returns false if the lane cannot work without the model. A
 // switch opens its model again, and so finds out whether the files have been repaired.
 func (s *Set) Discard(id int) bool {
-	x := s.models.first(func(x *model) bool { return x.id == id })
+	m := s.models.first(func(m *model) bool { return m.id == id })
 	switch {
-	case x == nil:
+	case m == nil:
 		return true
-	case x.state == active && s.switching == nil:
+	case m.state == active && s.switching == nil:
 		return false
-	case x.state == opening: // this event arrived before Opened
-		x.state = opened
+	case m.state == opening: // this event arrived before Opened
+		m.state = opened
 	}
-	s.models.evict(x)
+	s.models.evict(m)
 	return true
 }

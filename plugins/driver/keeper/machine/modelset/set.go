@@ -57,11 +57,11 @@ func New(c Config, clock Clock, actions Actions) *Set {
 		actions:        actions,
 		preloadTimeout: min(c.ReadyTimeout, maxPreloadTime),
 		models: inventory{
-			clock:    clock,
-			actions:  actions,
-			ranks:    c.Ranks,
-			budget:   int64(min(c.BudgetBytes, unlimitedHeadroom)),
-			headroom: unlimitedHeadroom,
+			clock:         clock,
+			actions:       actions,
+			ranks:         c.Ranks,
+			budgetBytes:   int64(min(c.BudgetBytes, unlimitedHeadroom)),
+			headroomBytes: unlimitedHeadroom,
 		},
 	}
 }
@@ -76,7 +76,7 @@ func (s *Set) Advance() *Switch {
 		ended = &s.switching.Switch
 		s.switching = nil
 	}
-	if s.switching == nil && s.models.in(active) != nil {
+	if s.switching == nil && s.models.firstInState(active) != nil {
 		s.advancePreload()
 	}
 	return ended
@@ -93,50 +93,50 @@ func (s *Set) Deadline() time.Time {
 	return earliest
 }
 
-// estimate returns the memory that a model probably needs. It is at least 1, because a limit of 0 means a load
+// estimatedBytes returns the memory that a model probably needs. It is at least 1, because a limit of 0 means a load
 // directly onto the GPUs.
-func (s *Set) estimate(x *model) int64 {
-	return cmp.Or(s.history.bytes(x.key), x.files.Bytes, 1)
+func (s *Set) estimatedBytes(m *model) int64 {
+	return cmp.Or(s.history.bytes(m.key), m.files.Bytes, 1)
 }
 
 // evictParked evicts the least valuable parked models until enough returns true, or none is left.
 func (s *Set) evictParked(enough func() bool) {
-	for _, x := range s.models.byValue() {
-		if x.state == parked && !s.switching.targets(x) && !enough() {
-			s.models.evict(x)
+	for _, m := range s.models.byValue() {
+		if m.state == parked && !s.switching.targets(m) && !enough() {
+			s.models.evict(m)
 		}
 	}
 }
 
 // evictUnwanted evicts the unwanted models, and abandons the work of a switch that was replaced.
 func (s *Set) evictUnwanted() {
-	for _, x := range s.models.all {
-		if s.switching.targets(x) || x.state == opening || x.state > parked {
+	for _, m := range s.models.all {
+		if s.switching.targets(m) || m.state == opening || m.state > parked {
 			continue
 		}
-		abandoned := !x.background && x.state <= loading
-		if x.unwanted || x.direct || abandoned {
-			s.models.evict(x)
+		abandoned := !m.background && m.state <= loading
+		if m.unwanted || m.direct || abandoned {
+			s.models.evict(m)
 		}
 	}
 }
 
 // Active returns the model on the GPUs, if there is one.
 func (s *Set) Active() (Key, bool) {
-	x := s.models.in(active)
-	if x == nil {
+	m := s.models.firstInState(active)
+	if m == nil {
 		return Key{}, false
 	}
-	return x.key, true
+	return m.key, true
 }
 
 // PrivateBytes returns the memory that the ranks hold for models outside the shared directories. It is not exact
 // during a load or an eviction.
 func (s *Set) PrivateBytes() (bytes int64, exact bool) {
-	for _, x := range s.models.all {
-		bytes += x.privateBytes
+	for _, m := range s.models.all {
+		bytes += m.privateBytes
 	}
-	return bytes, s.models.in(loading) == nil && s.models.in(evicting) == nil
+	return bytes, s.models.firstInState(loading) == nil && s.models.firstInState(evicting) == nil
 }
 
 // Report describes the lane as it will be once the current switch has succeeded.
@@ -145,27 +145,27 @@ func (s *Set) Report() *linkpb.Parking {
 	if s.switching != nil {
 		current = s.switching.Key
 	}
-	budget := s.models.budget
+	budget := s.models.budgetBytes
 	report := &linkpb.Parking{BudgetBytes: uint64(budget), Model: current.Ref, NoPreload: !s.mayPreload()}
 	typical := s.history.typicalBytes(budget)
 	free := budget
-	for _, x := range s.models.all {
+	for _, m := range s.models.all {
 		switch {
-		case x.key == current && x.direct && !x.isUnloading():
+		case m.key == current && m.direct && !m.isUnloading():
 			free = 0
 			continue
-		case x.isUnloading() || x.unwanted || x.direct:
+		case m.isUnloading() || m.unwanted || m.direct:
 			continue
-		case x.key == current:
-			report.ActiveBytes = uint64(x.bytes)
+		case m.key == current:
+			report.ActiveBytes = uint64(m.bytes)
 		default:
-			other := &linkpb.ParkedModel{Model: x.key.Ref, Bytes: uint64(x.chargedBytes()), Loading: x.state < parked}
+			other := &linkpb.ParkedModel{Model: m.key.Ref, Bytes: uint64(m.chargedBytes()), Loading: m.state < parked}
 			report.Models = append(report.Models, other)
 		}
-		if x.state < parked {
-			free -= cmp.Or(s.history.bytes(x.key), typical)
+		if m.state < parked {
+			free -= cmp.Or(s.history.bytes(m.key), typical)
 		}
-		free -= x.bytes
+		free -= m.bytes
 	}
 	slots := int64(len(report.Models)) + max(free, 0)/typical
 	report.Slots = uint32(min(slots, gang.MaxParkedModels))

@@ -8,8 +8,8 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
-// EvictTimeout is how long a switch waits for evictions. An eviction that nothing waits for
-// only keeps its part of the budget.
+// EvictTimeout is how long a switch waits for evictions. If no switch waits for an eviction, it has no timeout, and
+// the model only continues to count against the budget.
 const EvictTimeout = 2 * time.Minute
 
 // Kind classifies a switch by the work that its duration measures.
@@ -32,7 +32,7 @@ type Switch struct {
 	Failure *Failure
 }
 
-// recovery is what a switch has tried after an error.
+// recovery is the way in which a switch has tried to recover from an error.
 type recovery int
 
 const (
@@ -46,23 +46,23 @@ type activation struct {
 	Switch
 	// waitingSince is zero unless the switch waits for evictions.
 	waitingSince time.Time
-	// previousID is the model that the latest Wake parks.
+	// previousID identifies the formerly active model, which the latest Wake parks.
 	previousID int
 	recovery   recovery
 }
 
 // targets reports whether the lane is switching to a model. The receiver may be nil.
-func (w *activation) targets(x *model) bool {
-	return w != nil && w.Failure == nil && w.Key == x.key && !x.isUnloading()
+func (sw *activation) targets(m *model) bool {
+	return sw != nil && sw.Failure == nil && sw.Key == m.key && !m.isUnloading()
 }
 
 // evictionDeadline returns when the switch stops waiting for evictions, or the zero time if it is not waiting. The
 // receiver may be nil.
-func (w *activation) evictionDeadline() time.Time {
-	if w == nil || w.waitingSince.IsZero() {
+func (sw *activation) evictionDeadline() time.Time {
+	if sw == nil || sw.waitingSince.IsZero() {
 		return time.Time{}
 	}
-	return w.waitingSince.Add(EvictTimeout)
+	return sw.waitingSince.Add(EvictTimeout)
 }
 
 // Switching returns the unfinished switch, if there is one.
@@ -73,74 +73,74 @@ func (s *Set) Switching() (Switch, bool) {
 	return s.switching.Switch, true
 }
 
-// Rank records the leader's list of the models to keep, the most valuable first.
+// SetRanking records the leader's list of the models to keep, the most valuable first.
 func (s *Set) Rank(ranking []string) { s.models.setRanking(ranking) }
 
 // BeginSwitch starts a switch, replacing any unfinished one.
 func (s *Set) BeginSwitch(attempt runner.Attempt, key Key) {
-	w := &activation{Switch: Switch{For: attempt, Key: key, Began: s.clock.Now()}}
+	sw := &activation{Switch: Switch{For: attempt, Key: key, Began: s.clock.Now()}}
 	if s.switching != nil {
-		w.previousID = s.switching.previousID
+		sw.previousID = s.switching.previousID
 	}
-	switch x := s.models.find(key); {
-	case x == nil:
-		w.Kind = KindLoad
-	case x.state == parked:
-		w.Kind = KindWake
+	switch m := s.models.find(key); {
+	case m == nil:
+		sw.Kind = KindLoad
+	case m.state == parked:
+		sw.Kind = KindWake
 	}
-	s.switching = w
+	s.switching = sw
 
 	// The leader identifies models by name, so it cannot track two versions with the same name.
-	for _, x := range s.models.all {
-		if x.key.Ref == key.Ref {
-			x.unwanted = x.key != key
+	for _, m := range s.models.all {
+		if m.key.Ref == key.Ref {
+			m.unwanted = m.key != key
 		}
 	}
 }
 
 // advanceSwitch takes the next step of the switch, and reports whether the switch has ended.
 func (s *Set) advanceSwitch() bool {
-	w := s.switching
-	waitingSince := w.waitingSince
-	w.waitingSince = time.Time{}
-	if s.stepSwitch(w) {
-		if x := s.models.in(active); x != nil {
-			x.unwanted = false
+	sw := s.switching
+	waitingSince := sw.waitingSince
+	sw.waitingSince = time.Time{}
+	if s.stepSwitch(sw) {
+		if m := s.models.firstInState(active); m != nil {
+			m.unwanted = false
 		}
 		return true
 	}
-	if w.waitingSince.IsZero() || waitingSince.IsZero() {
+	if sw.waitingSince.IsZero() || waitingSince.IsZero() {
 		return false
 	}
-	w.waitingSince = waitingSince // it is still the same wait
-	if s.clock.Now().Before(w.evictionDeadline()) {
+	sw.waitingSince = waitingSince // it is still the same wait
+	if s.clock.Now().Before(sw.evictionDeadline()) {
 		return false
 	}
-	w.Failure = &Failure{Err: fmt.Errorf("the runner did not evict a model within %v", EvictTimeout), Fatal: true}
+	sw.Failure = &Failure{Err: fmt.Errorf("the runner did not evict a model within %v", EvictTimeout), Fatal: true}
 	return true
 }
 
-func (s *Set) stepSwitch(w *activation) (ended bool) {
-	switch x := s.models.find(w.Key); {
-	case w.Failure != nil && w.Failure.Fatal:
+func (s *Set) stepSwitch(sw *activation) (ended bool) {
+	switch m := s.models.find(sw.Key); {
+	case sw.Failure != nil && sw.Failure.Fatal:
 		return true
-	case s.models.in(waking) != nil: // wait even for the wake of a replaced switch, since a wake cannot be abandoned
-	case w.Failure != nil:
+	case s.models.firstInState(waking) != nil: // wait even for the wake of a replaced switch, since a wake cannot be abandoned
+	case sw.Failure != nil:
 		if s.wakeSubstitute() {
 			return false
 		}
-		w.Failure.Fatal = s.models.in(active) == nil
-		return w.Failure.Fatal || !s.awaitEvictions((*model).blocks)
-	case x == nil:
-		if w.Kind == KindWake {
-			w.Kind = KindOther
+		sw.Failure.Fatal = s.models.firstInState(active) == nil
+		return sw.Failure.Fatal || !s.awaitEvictions((*model).blocks)
+	case m == nil:
+		if sw.Kind == KindWake {
+			sw.Kind = KindOther
 		}
-		s.models.open(w.Key, false)
-	case x.state == opened:
-		s.loadTarget(x)
-	case x.state == parked:
-		s.wakeTarget(x)
-	case x.state == active:
+		s.models.open(sw.Key, false)
+	case m.state == opened:
+		s.loadTarget(m)
+	case m.state == parked:
+		s.wakeTarget(m)
+	case m.state == active:
 		return !s.awaitEvictions((*model).blocks)
 	}
 	return false
@@ -158,94 +158,97 @@ func (s *Set) awaitEvictions(match func(*model) bool) bool {
 // wakeSubstitute activates the most valuable parked model after a failed load for which the active model was evicted.
 // It reports whether that wake is in progress.
 func (s *Set) wakeSubstitute() bool {
-	w := s.switching
-	if w.recovery != noRecovery || s.models.in(active) != nil {
+	sw := s.switching
+	if sw.recovery != noRecovery || s.models.firstInState(active) != nil {
 		return false
 	}
-	for _, x := range slices.Backward(s.models.byValue()) {
-		if x.state != parked {
+	for _, m := range slices.Backward(s.models.byValue()) {
+		if m.state != parked {
 			continue
 		}
 		if !s.awaitEvictions((*model).blocks) {
-			w.recovery = substituted
-			w.previousID = 0
-			s.models.wake(x)
+			sw.recovery = substituted
+			sw.previousID = 0
+			s.models.wake(m)
 		}
 		return true
 	}
 	return false
 }
 
-// freeBudget evicts models, the least valuable first, until need bytes are free. It evicts the active model only if
-// that saves a parked model, which can then replace it.
-func (s *Set) freeBudget(need int64) {
-	fits := func(freed int64) bool { return min(s.models.freeBytes(), s.models.expectedHeadroom())+freed >= need }
-	for _, x := range s.models.byValue() {
-		savesParked := x.state == active && s.models.isRanked(x) && fits(x.bytes) && s.models.in(parked) != nil
-		if (x.state == parked || savesParked) && (!fits(0) || s.models.full()) {
-			s.models.evict(x)
+// freeBudget evicts models, the least valuable first, until needBytes are free. It evicts the active model only if
+// that avoids the eviction of a parked model, which can then be woken in its place.
+func (s *Set) freeBudget(needBytes int64) {
+	fits := func(freed int64) bool {
+		return min(s.models.freeBytes(), s.models.expectedHeadroom())+freed >= needBytes
+	}
+	for _, m := range s.models.byValue() {
+		savesParked := m.state == active && s.models.isRanked(m) && fits(m.bytes) && s.models.firstInState(parked) != nil
+		if (m.state == parked || savesParked) && (!fits(0) || s.models.isFull()) {
+			s.models.evict(m)
 		}
 	}
 }
 
-// loadTarget frees memory and starts the load. It keeps one model if it can, so that a failed load leaves the lane
-// warm. The last model is evicted only for a known model size, never for an estimate from the size of the files.
-func (s *Set) loadTarget(x *model) {
+// loadTarget frees memory, and starts to load the switch's model. If possible, it keeps one other model, so that a
+// failed load leaves the lane warm. It evicts that last model only if the new model's size is known, and never for an
+// estimate from the size of its files.
+func (s *Set) loadTarget(m *model) {
 	s.abandonPreload() // a gang is waiting, so its load gets the disk and the memory
-	if s.models.in(measuring) != nil {
+	if s.models.firstInState(measuring) != nil {
 		return
 	}
-	known := s.history.bytes(x.key)
-	s.freeBudget(s.estimate(x))
-	current := s.models.in(active)
-	if current != nil && s.models.freeBytes() < max(known, 1) {
+	knownBytes := s.history.bytes(m.key)
+	s.freeBudget(s.estimatedBytes(m))
+	current := s.models.firstInState(active)
+	if current != nil && s.models.freeBytes() < max(knownBytes, 1) {
 		s.models.evict(current)
 	}
 	if s.awaitEvictions((*model).isUnloading) {
 		return
 	}
-	x.background = false
-	if known > s.models.budget {
-		s.models.load(x, 0)
+	m.background = false
+	if knownBytes > s.models.budgetBytes {
+		s.models.load(m, 0)
 	} else {
-		s.models.load(x, s.models.freeBytes())
+		s.models.load(m, s.models.freeBytes())
 	}
 }
 
-func (s *Set) wakeTarget(x *model) {
+func (s *Set) wakeTarget(m *model) {
 	fits := func() bool { return s.models.freeBytes() >= 0 }
 	s.evictParked(fits)
-	current := s.models.in(active)
+	current := s.models.firstInState(active)
 	if current != nil && (current.direct || !fits()) {
 		s.models.evict(current)
 	}
 	if s.awaitEvictions((*model).blocks) {
 		return
 	}
-	w := s.switching
-	w.WokenAt = s.clock.Now()
-	w.previousID = 0
+	sw := s.switching
+	sw.WokenAt = s.clock.Now()
+	sw.previousID = 0
 	if current != nil {
 		current.park(s.clock.Now())
-		w.previousID = current.id
+		sw.previousID = current.id
 	}
-	s.models.wake(x)
+	s.models.wake(m)
 }
 
 // wakeFailed handles a failed wake. It also evicts the previous model, which may be stuck halfway off the GPUs.
-func (s *Set) wakeFailed(x *model, f Failure) {
-	w := s.switching
-	if w.targets(x) {
-		if w.recovery == reloaded {
-			w.Failure = &f
+func (s *Set) wakeFailed(m *model, f Failure) {
+	sw := s.switching
+	if sw.targets(m) {
+		if sw.recovery == reloaded {
+			sw.Failure = &f
 		} else {
-			s.actions.Warn(fmt.Sprintf("Failed to wake model %s; loading it again: %v", x.key.Ref, f))
+			s.actions.Warn(fmt.Sprintf("Failed to wake model %s; loading it again: %v", m.key.Ref, f))
 		}
-		w.recovery = reloaded
-		w.Kind = KindOther
+		sw.recovery = reloaded
+		sw.Kind = KindOther
 	}
-	s.models.evict(x)
-	if previous := s.models.expecting(w.previousID, parked); previous != nil {
+	s.models.evict(m)
+	if previous := s.models.findInState(sw.previousID, parked); previous != nil {
 		s.models.evict(previous)
 		previous.blocking = true
 	}

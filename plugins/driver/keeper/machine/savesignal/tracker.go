@@ -1,5 +1,7 @@
-// Package savesignal tracks the checkpoint signals of a run with protocol "none". It decides
-// whether an order needs a signal, and whether a rank's exit is the response to one.
+// Package savesignal tracks the checkpoint signals of a run with protocol "none". It decides whether an order needs a
+// signal, and whether a rank's exit is the response to one.
+//
+// A collection is the keeper's work for one checkpoint: it signals the program, waits for the files, and uploads them.
 package savesignal
 
 import (
@@ -25,10 +27,11 @@ type Tracker struct {
 	latest request
 	// round distinguishes the collections of one step, which a new leader may order again.
 	round int
-	// periodic and stop count the orders of each kind that led to a signal.
-	periodic, stop int
-	// completed counts the requested saves that have settled. firstSavedAt is when the first one settled.
-	completed    int
+	// periodicSignals and stopSignals count the orders that led to a signal, for periodic checkpoints and before a stop.
+	periodicSignals, stopSignals int
+	// settledSaves counts the requested saves that the program has finished writing. firstSavedAt is when it finished
+	// the first one.
+	settledSaves int
 	firstSavedAt time.Time
 	// interrupted is true once a rank has exited in response to a signal.
 	interrupted bool
@@ -38,7 +41,7 @@ type Tracker struct {
 type request struct {
 	order *linkpb.Save
 	term  gang.Fence
-	// signalled is true while the request is counted in periodic or stop.
+	// signalled is true while the request is counted in periodicSignals or stopSignals.
 	signalled bool
 	settled   bool
 }
@@ -65,7 +68,7 @@ func (t *Tracker) Classify(order *linkpb.Save, term gang.Fence, collecting bool)
 	switch {
 	case sameStep && collecting && order.GetCollect() && !t.latest.settled:
 		return Release
-	case sameStep && term == t.latest.term: // after a reconnect; a second signal would put this member ahead
+	case sameStep && term == t.latest.term: // the order was resent after a reconnect; a second signal would put this member one save ahead
 		return Repeat
 	case !order.GetCollect():
 		return Collect
@@ -116,9 +119,9 @@ func (t *Tracker) NotSent() {
 
 func (t *Tracker) counter() *int {
 	if t.latest.order.GetHold() {
-		return &t.stop
+		return &t.stopSignals
 	}
-	return &t.periodic
+	return &t.periodicSignals
 }
 
 // Settle records that the program has written the latest save. Only the first call for a collection counts.
@@ -130,12 +133,12 @@ func (t *Tracker) Settle(now time.Time) {
 	if !t.latest.signalled {
 		return
 	}
-	t.completed++
-	if t.completed == 1 {
+	t.settledSaves++
+	if t.settledSaves == 1 {
 		t.firstSavedAt = now
 	}
 	if !t.latest.order.GetHold() && !t.interrupted {
-		t.stop = 0 // the stop was cancelled, and the program is still working
+		t.stopSignals = 0 // the stop was cancelled, and the program is still working
 	}
 }
 
@@ -148,18 +151,19 @@ func (t *Tracker) Explains(now time.Time, exit process.Exit, hasState bool) bool
 	switch {
 	case exit.Signal == syscall.SIGKILL:
 		return false
-	case t.interrupted || t.stop > 0 || t.fatalSignal(exit) != 0:
+	case t.interrupted || t.stopSignals > 0 || t.fatalSignal(exit) != 0:
 		return true
-	case t.periodic == 0 || exit != process.Exit{}:
+	case t.periodicSignals == 0 || exit != process.Exit{}:
 		return false
-	case t.completed == 0: // a program that ignored several signals has finished
-		return t.periodic == 1 || hasState
+	case t.settledSaves == 0: // a program that ignored several signals has finished
+		return t.periodicSignals == 1 || hasState
 	}
-	return t.completed == 1 && now.Sub(t.firstSavedAt) < t.exitWindow
+	return t.settledSaves == 1 && now.Sub(t.firstSavedAt) < t.exitWindow
 }
 
-// Interrupt records an exit that a signal explains. fatal is the signal, if that has killed the rank. report is true
-// if the exit must be reported to the leader, which applies to the first such exit, and to every kill.
+// Interrupt records an exit that a checkpoint signal explains. fatal is that signal if it killed the rank, and
+// otherwise 0. report is true if the exit must be reported to the leader. That applies to the first such exit, and to
+// every exit that the signal caused by killing a rank.
 func (t *Tracker) Interrupt(exit process.Exit) (fatal syscall.Signal, report bool) {
 	fatal = t.fatalSignal(exit)
 	report = !t.interrupted || fatal != 0
