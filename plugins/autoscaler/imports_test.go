@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// cloudSDKs are prefixes of import paths.
+// cloudSDKs holds the import path prefixes of the cloud providers' SDKs.
 var cloudSDKs = []string{
 	"cloud.google.com/",
 	"github.com/Azure/",
@@ -18,7 +18,7 @@ var cloudSDKs = []string{
 }
 
 // The plugin only reports counts. The Autoscaler's targets call the cloud.
-func TestImportsNoCloudSDK(t *testing.T) {
+func TestPlugin_ImportsNoCloudSDK(t *testing.T) {
 	list := exec.CommandContext(t.Context(), "go", "list", "-deps", ".")
 	list.Stderr = t.Output()
 	out, err := list.Output()

@@ -44,16 +44,17 @@ func serve(t *testing.T, handler http.HandlerFunc) *httptest.Server {
 	return s
 }
 
-// configured returns a configured plugin whose guard has already received a request from a target.
-func configured(t *testing.T, config map[string]string) *apmPlugin {
+// newConfiguredPlugin returns a configured plugin whose guard has already received a request from a target.
+func newConfiguredPlugin(t *testing.T, config map[string]string) *apmPlugin {
 	t.Helper()
-	p := withUnusedGuard(t, config)
+	p := newPluginWithUnusedGuard(t, config)
 	listNodes(t, "unix://"+config["guard_socket"])
 	return p
 }
 
-// withUnusedGuard adds the settings of a guard to config.
-func withUnusedGuard(t *testing.T, config map[string]string) *apmPlugin {
+// newPluginWithUnusedGuard adds the settings of a guard to config, and returns a plugin whose guard has not received
+// a request yet.
+func newPluginWithUnusedGuard(t *testing.T, config map[string]string) *apmPlugin {
 	t.Helper()
 	config["guard_socket"] = socketPath(t)
 	config["nomad_address"] = serve(t, respond(http.StatusOK, `[]`)).URL
@@ -80,7 +81,7 @@ func socketPath(t *testing.T) string {
 	return filepath.Join(dir, "s")
 }
 
-func wantCount(t *testing.T, p *apmPlugin, pool string, want float64) {
+func requireCount(t *testing.T, p *apmPlugin, pool string, want float64) {
 	t.Helper()
 	got, err := p.QueryMultiple(pool, sdk.TimeRange{})
 	if err != nil || len(got) != 1 || len(got[0]) != 1 || got[0][0].Value != want {
@@ -88,7 +89,7 @@ func wantCount(t *testing.T, p *apmPlugin, pool string, want float64) {
 	}
 }
 
-func wantError(t *testing.T, p *apmPlugin, pool, phrase string) {
+func requireError(t *testing.T, p *apmPlugin, pool, phrase string) {
 	t.Helper()
 	got, err := p.Query(pool, sdk.TimeRange{})
 	if got != nil || err == nil || !strings.Contains(err.Error(), phrase) {
@@ -99,13 +100,13 @@ func wantError(t *testing.T, p *apmPlugin, pool, phrase string) {
 	}
 }
 
-func TestQueryServesTheWantedCount(t *testing.T) {
+func TestQuery_ReturnsTheWantedCount(t *testing.T) {
 	s := serve(t, respond(http.StatusOK, twoPools))
-	p := configured(t, map[string]string{"address": s.URL, "nomad_region": "global"})
-	wantCount(t, p, "spot\n", 7)
-	wantError(t, p, "sopt", "one of on-demand, spot")
+	p := newConfiguredPlugin(t, map[string]string{"address": s.URL, "nomad_region": "global"})
+	requireCount(t, p, "spot\n", 7)
+	requireError(t, p, "sopt", "one of on-demand, spot")
 	s.Close()
-	wantError(t, p, "spot", `pool "spot"`)
+	requireError(t, p, "spot", `pool "spot"`)
 }
 
 func TestSetConfig_RequiresAGuardSocket(t *testing.T) {
@@ -114,25 +115,25 @@ func TestSetConfig_RequiresAGuardSocket(t *testing.T) {
 	if !errors.Is(err, errNoGuard) {
 		t.Errorf("got %v, want %v", err, errNoGuard)
 	}
-	wantError(t, p, "spot", "not configured")
+	requireError(t, p, "spot", "not configured")
 }
 
-func TestQueryServesNoCountToATargetThatBypassesTheGuard(t *testing.T) {
+func TestQuery_FailsIfTheTargetBypassesTheGuard(t *testing.T) {
 	config := map[string]string{"address": serve(t, respond(http.StatusOK, twoPools)).URL}
-	p := withUnusedGuard(t, config)
+	p := newPluginWithUnusedGuard(t, config)
 	guardAddress := "unix://" + config["guard_socket"]
 
 	// The second round follows a reload, which may have changed the target.
 	for range 2 {
 		listNodes(t, config["nomad_address"])
-		wantError(t, p, "spot", fmt.Sprintf("set nomad_address = %q", guardAddress))
+		requireError(t, p, "spot", fmt.Sprintf("set nomad_address = %q", guardAddress))
 		listNodes(t, guardAddress)
-		wantCount(t, p, "spot", 7)
+		requireCount(t, p, "spot", 7)
 		must(t, p.SetConfig(config))
 	}
 }
 
-func TestTheGuardForwardsToNomad(t *testing.T) {
+func TestGuard_ForwardsToNomad(t *testing.T) {
 	p := new(apmPlugin)
 	socket := socketPath(t)
 	config := map[string]string{
@@ -166,27 +167,27 @@ func TestQuery_ReturnsAnErrorRatherThanZero(t *testing.T) {
 		"no response":       func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			wantError(t, configured(t, map[string]string{"address": serve(t, handler).URL, "timeout": "300ms"}), "spot", `pool "spot"`)
+			requireError(t, newConfiguredPlugin(t, map[string]string{"address": serve(t, handler).URL, "timeout": "300ms"}), "spot", `pool "spot"`)
 		})
 	}
-	wantError(t, new(apmPlugin), "spot", "not configured")
+	requireError(t, new(apmPlugin), "spot", "not configured")
 }
 
-func TestQueryStaysWithTheAgentThatResponds(t *testing.T) {
+func TestQuery_StaysWithTheAgentThatResponds(t *testing.T) {
 	var requests atomic.Int64
 	failing := serve(t, func(w http.ResponseWriter, _ *http.Request) {
 		requests.Add(1)
 		w.WriteHeader(http.StatusServiceUnavailable)
 	})
-	p := configured(t, map[string]string{"address": failing.URL + ", " + serve(t, respond(http.StatusOK, twoPools)).URL})
-	wantCount(t, p, "spot", 7)
-	wantCount(t, p, "spot", 7)
+	p := newConfiguredPlugin(t, map[string]string{"address": failing.URL + ", " + serve(t, respond(http.StatusOK, twoPools)).URL})
+	requireCount(t, p, "spot", 7)
+	requireCount(t, p, "spot", 7)
 	if n := requests.Load(); n != 1 {
 		t.Errorf("the failing agent got %d requests, want 1", n)
 	}
 }
 
-func TestTLSAndTokens(t *testing.T) {
+func TestQuery_UsesTLSAndTokens(t *testing.T) {
 	ca := tlstest.New(t)
 	token := strings.Repeat("a", 64)
 	cert, err := tls.LoadX509KeyPair(ca.Issue("gangd.test"))
@@ -202,22 +203,22 @@ func TestTLSAndTokens(t *testing.T) {
 	s.StartTLS()
 	defer s.Close()
 
-	wantCount(t, configured(t, map[string]string{"address": s.URL, "ca_cert": ca.File, "tls_server_name": "gangd.test", "token": token}), "spot", 7)
-	wantError(t, configured(t, map[string]string{"address": s.URL, "ca_cert": ca.File, "tls_server_name": "other.test"}), "spot", "certificate")
-	wantError(t, configured(t, map[string]string{"address": s.URL, "ca_cert": tlstest.New(t).File}), "spot", "certificate")
+	requireCount(t, newConfiguredPlugin(t, map[string]string{"address": s.URL, "ca_cert": ca.File, "tls_server_name": "gangd.test", "token": token}), "spot", 7)
+	requireError(t, newConfiguredPlugin(t, map[string]string{"address": s.URL, "ca_cert": ca.File, "tls_server_name": "other.test"}), "spot", "certificate")
+	requireError(t, newConfiguredPlugin(t, map[string]string{"address": s.URL, "ca_cert": tlstest.New(t).File}), "spot", "certificate")
 
 	file := filepath.Join(t.TempDir(), "token")
 	must(t, os.WriteFile(file, []byte(strings.Repeat("b", 64)), 0o600))
-	p := configured(t, map[string]string{"address": s.URL, "ca_cert": ca.File, "token_file": file})
-	wantError(t, p, "spot", "invalid token")
+	p := newConfiguredPlugin(t, map[string]string{"address": s.URL, "ca_cert": ca.File, "token_file": file})
+	requireError(t, p, "spot", "invalid token")
 	must(t, os.WriteFile(file, []byte(token+"\n"), 0o600))
-	wantCount(t, p, "spot", 7)
+	requireCount(t, p, "spot", 7)
 }
 
-func TestInvalidConfigKeepsThePreviousOne(t *testing.T) {
+func TestSetConfig_KeepsThePreviousConfigOnError(t *testing.T) {
 	url := serve(t, respond(http.StatusOK, twoPools)).URL
 	missing := filepath.Join(t.TempDir(), "missing")
-	p := configured(t, map[string]string{"address": url})
+	p := newConfiguredPlugin(t, map[string]string{"address": url})
 	for phrase, config := range map[string]map[string]string{
 		"address is required":      {"address": " , "},
 		"invalid agent address":    {"address": url + "?x"},
@@ -234,5 +235,5 @@ func TestInvalidConfigKeepsThePreviousOne(t *testing.T) {
 			t.Errorf("%v: got %v, want an error with %q", config, err, phrase)
 		}
 	}
-	wantCount(t, p, "spot", 7)
+	requireCount(t, p, "spot", 7)
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/hashicorp/nomad/api"
 )
 
-const examples = "../../terraform/autoscaler"
+const examplesDir = "../../terraform/autoscaler"
 
-// TestCloudPolicies reads the examples with the Autoscaler's decoders. It starts no target.
-func TestCloudPolicies(t *testing.T) {
+// The test reads the example policies with the Autoscaler's decoders. It starts no target.
+func TestExamplePolicies_AreValid(t *testing.T) {
 	for cloud, target := range map[string]struct {
 		driver   string
 		required []string
@@ -27,10 +27,10 @@ func TestCloudPolicies(t *testing.T) {
 		"azure": {plugins.InternalTargetAzureVMSS, []string{"resource_group", "vm_scale_set"}},
 	} {
 		t.Run(cloud, func(t *testing.T) {
-			agent, err := config.LoadPaths([]string{filepath.Join(examples, "agent.hcl"), filepath.Join(examples, cloud, "target.hcl")})
+			agent, err := config.LoadPaths([]string{filepath.Join(examplesDir, "agent.hcl"), filepath.Join(examplesDir, cloud, "target.hcl")})
 			must(t, err)
 			var file sdk.FileDecodeScalingPolicies
-			must(t, hclsimple.DecodeFile(filepath.Join(examples, cloud, "policies", "h100.hcl"), nil, &file))
+			must(t, hclsimple.DecodeFile(filepath.Join(examplesDir, cloud, "policies", "h100.hcl"), nil, &file))
 			checkDurations(t, file.ScalingPolicies[0].Doc)
 			policy := file.ScalingPolicies[0].Translate()
 			must(t, policy.Validate())

@@ -39,7 +39,7 @@ func (s *fakeLinkServer) Device(stream grpc.BidiStreamingServer[linkpb.DeviceRep
 }
 
 // The inventory is sent over the link, and a newer inventory replaces one that has not been sent yet.
-func TestLinkReporter(t *testing.T) {
+func TestLinkReporter_SendsTheNewestInventory(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -66,11 +66,11 @@ func TestLinkReporter(t *testing.T) {
 			}
 			if g.GetUuid() != "GPU-a" || g.GetModel() != "H100-80GB" || g.GetMemoryMib() != 81920 || g.GetNumaNode() != -1 ||
 				g.GetNvlinkIsland() != 2 || g.GetPciBusId() != "0000:01:00.0" || g.GetHealthy() || g.GetReason() != "XID 119" || !g.GetUnresponsive() {
-				t.Errorf("gangd was told %v", g)
+				t.Errorf("gangd received the wrong GPU status: %v", g)
 			}
 			return
 		case <-time.After(5 * time.Second):
-			t.Fatal("gangd was not told the newest inventory within 5 s")
+			t.Fatal("gangd did not receive the newest inventory within 5 s")
 		}
 	}
 }
@@ -82,9 +82,9 @@ func TestInventory_IsValidUTF8(t *testing.T) {
 	}}})
 	report := &linkpb.DeviceReport{Gpus: linkGPUs(reported)}
 	if _, err := proto.Marshal(report); err != nil || report.Gpus[0].Reason != "lost: ?" {
-		t.Errorf("of %+v, gangd is told %v, %v", reported, report, err)
+		t.Errorf("inventory %+v: got report %v, %v; want valid UTF-8", reported, report, err)
 	}
 	if reported.DriverVersion != "550?" || reported.GPUs[0].GPU.Name != "H?" {
-		t.Errorf("Nomad is told %+v", reported)
+		t.Errorf("inventory for Nomad = %+v, want valid UTF-8", reported)
 	}
 }

@@ -36,9 +36,9 @@ func TestListGPUs_Workstation(t *testing.T) {
 			}
 		}
 
-		desktop := idleProcess(t)
-		browser := idleProcess(t)
-		training := idleProcess(t)
+		desktop := startIdleProcess(t)
+		browser := startIdleProcess(t)
+		training := startIdleProcess(t)
 		d.Set("processes",
 			fmt.Sprintf("0 g %d 400", desktop),
 			fmt.Sprintf("1 g %d 400", desktop), fmt.Sprintf("1 g %d 900", browser),
@@ -48,10 +48,10 @@ func TestListGPUs_Workstation(t *testing.T) {
 			t.Errorf("a small desktop takes a GPU out of service: %s", gpus[0].ForeignUse)
 		}
 		if use := gpus[1].ForeignUse; !strings.Contains(use, fmt.Sprint("by PID ", browser)) || !strings.Contains(use, "close some") {
-			t.Errorf("a large desktop: %q", use)
+			t.Errorf("ForeignUse with a large desktop = %q, want the browser's PID and a remedy", use)
 		}
 		if use := gpus[2].ForeignUse; !strings.Contains(use, fmt.Sprint("by PID ", training)) {
-			t.Errorf("another user's job: %q", use)
+			t.Errorf("ForeignUse with another user's job = %q, want that job's PID", use)
 		}
 	})
 }

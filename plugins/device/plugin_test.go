@@ -26,28 +26,29 @@ import (
 
 // fakeReporter records the inventories that would be reported to gangd.
 type fakeReporter struct {
-	mu  sync.Mutex
-	all []gpu.Inventory
+	mu          sync.Mutex
+	inventories []gpu.Inventory
 }
 
 func (r *fakeReporter) Report(i gpu.Inventory) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.all = append(r.all, i)
+	r.inventories = append(r.inventories, i)
 }
 
 func (r *fakeReporter) count() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return len(r.all)
+	return len(r.inventories)
 }
 
-func (r *fakeReporter) bad() []int {
+// unhealthyIndexes returns the indexes of the unhealthy GPUs in the latest inventory.
+func (r *fakeReporter) unhealthyIndexes() []int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var indexes []int
-	if len(r.all) > 0 {
-		for _, s := range r.all[len(r.all)-1].GPUs {
+	if len(r.inventories) > 0 {
+		for _, s := range r.inventories[len(r.inventories)-1].GPUs {
 			if !s.Healthy {
 				indexes = append(indexes, s.GPU.Index)
 			}
@@ -65,7 +66,7 @@ func eventually(t *testing.T, what string, condition func() bool) {
 	for !condition() {
 		select {
 		case <-deadline.C:
-			t.Fatalf("not within 5 s: %s", what)
+			t.Fatalf("timed out after 5 s waiting until %s", what)
 		case <-tick.C:
 		}
 	}
@@ -79,13 +80,13 @@ type agent struct {
 	gangd     *fakeReporter
 }
 
-// serve starts a plugin on a simulated node. lines is appended to its configuration.
-func serve(t *testing.T, lines string) *agent {
+// servePlugin starts a plugin on a simulated node. extraConfig is appended to its configuration.
+func servePlugin(t *testing.T, extraConfig string) *agent {
 	t.Helper()
 	a := &agent{t: t, faultFile: filepath.Join(t.TempDir(), "faults"), gangd: &fakeReporter{}}
 	p := newPlugin(t.Context(), plugintest.Logger(t), func(context.Context, config, hclog.Logger) reporter { return a.gangd })
 	a.Device = plugintest.ServeDevice(t, p)
-	text := fmt.Sprintf("nvml = \"mock:dgxh100\"\nmock_node = \"n1\"\nfault_file = %q\n%s", a.faultFile, lines)
+	text := fmt.Sprintf("nvml = \"mock:dgxh100\"\nmock_node = \"n1\"\nfault_file = %q\n%s", a.faultFile, extraConfig)
 	_, err := a.Base.SetConfig(t.Context(), &basepb.SetConfigRequest{MsgpackConfig: plugintest.Config(t, configSchema(), text)})
 	if err != nil {
 		t.Fatal(err)
@@ -93,7 +94,7 @@ func serve(t *testing.T, lines string) *agent {
 	return a
 }
 
-func (a *agent) fault(line string) {
+func (a *agent) injectFault(line string) {
 	a.t.Helper()
 	f, err := os.OpenFile(a.faultFile, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -126,7 +127,7 @@ func (a *agent) fingerprint() <-chan []*devicepb.DeviceGroup {
 	return out
 }
 
-func next(t *testing.T, stream <-chan []*devicepb.DeviceGroup) []*devicepb.DeviceGroup {
+func nextFingerprint(t *testing.T, stream <-chan []*devicepb.DeviceGroup) []*devicepb.DeviceGroup {
 	t.Helper()
 	select {
 	case groups, ok := <-stream:
@@ -140,8 +141,8 @@ func next(t *testing.T, stream <-chan []*devicepb.DeviceGroup) []*devicepb.Devic
 	}
 }
 
-// unhealthy returns the health descriptions of the unhealthy devices, by ID.
-func unhealthy(groups []*devicepb.DeviceGroup) map[string]string {
+// unhealthyDevices returns the health descriptions of the unhealthy devices, keyed by device ID.
+func unhealthyDevices(groups []*devicepb.DeviceGroup) map[string]string {
 	found := map[string]string{}
 	for _, g := range groups {
 		for _, d := range g.GetDevices() {
@@ -171,7 +172,7 @@ func mockUUIDs(t *testing.T) []string {
 	return uuids
 }
 
-func TestNameAndSchemaHaveNoEffects(t *testing.T) {
+func TestPlugin_SetupDoesNotOpenGPUs(t *testing.T) {
 	started := false
 	p := newPlugin(t.Context(), hclog.NewNullLogger(), func(context.Context, config, hclog.Logger) reporter {
 		started = true
@@ -180,7 +181,7 @@ func TestNameAndSchemaHaveNoEffects(t *testing.T) {
 	a := plugintest.ServeDevice(t, p)
 	info, err := a.Base.PluginInfo(t.Context(), &basepb.PluginInfoRequest{})
 	if err != nil || info.GetName() != "gangd-device" || info.GetType() != basepb.PluginType_DEVICE {
-		t.Errorf("info %v, %v", info, err)
+		t.Errorf("PluginInfo = %v, %v; want the device plugin gangd-device", info, err)
 	}
 	if _, err := a.Base.ConfigSchema(t.Context(), &basepb.ConfigSchemaRequest{}); err != nil {
 		t.Error(err)
@@ -194,7 +195,7 @@ func TestNameAndSchemaHaveNoEffects(t *testing.T) {
 	}
 }
 
-func TestConfigErrorsNameTheField(t *testing.T) {
+func TestSetConfig_ErrorsNameTheField(t *testing.T) {
 	const mock = "nvml = \"mock:dgxh100\"\nmock_node = \"a\"\n"
 	for _, tt := range []struct{ text, want string }{
 		{`nvml = "mock:toaster"`, `nvml = "mock:toaster"`},
@@ -214,7 +215,7 @@ func TestConfigErrorsNameTheField(t *testing.T) {
 	}
 }
 
-func TestConfigDefaults(t *testing.T) {
+func TestDecodeConfig_AppliesDefaults(t *testing.T) {
 	for text, want := range map[string]config{
 		"":                              {NVML: "real", Grouping: "gpu", ConsulAddress: "127.0.0.1:8500"},
 		`gangd_addrs = ["[::1]:4751"]`:  {NVML: "real", Grouping: "gpu", GangdAddresses: []string{"[::1]:4751"}},
@@ -227,9 +228,9 @@ func TestConfigDefaults(t *testing.T) {
 	}
 }
 
-func TestGroupingByGPU(t *testing.T) {
-	a := serve(t, "mock_island_gpus = 4")
-	groups := next(t, a.fingerprint())
+func TestFingerprint_GroupsByGPU(t *testing.T) {
+	a := servePlugin(t, "mock_island_gpus = 4")
+	groups := nextFingerprint(t, a.fingerprint())
 	uuids := mockUUIDs(t)
 	if len(groups) != 8 {
 		t.Fatalf("%d groups, want 8", len(groups))
@@ -242,42 +243,42 @@ func TestGroupingByGPU(t *testing.T) {
 	g := groups[i]
 	d := g.GetDevices()
 	if g.GetVendor() != "gangd" || g.GetDeviceType() != "gpu" || len(d) != 1 || d[0].GetID() != uuids[6] || !d[0].GetHealthy() {
-		t.Errorf("group %v", g)
+		t.Errorf("unexpected device group: %v", g)
 	}
 	if bus := d[0].GetHwLocality().GetPciBusId(); bus != "0000:06:00.0" {
-		t.Errorf("PCI bus %q", bus)
+		t.Errorf("PCI bus ID = %q, want 0000:06:00.0", bus)
 	}
-	at := g.GetAttributes()
+	attributes := g.GetAttributes()
 	for name, want := range map[string]string{
 		"uuid": uuids[6], "model": "H100-80GB", "product": "NVIDIA H100 80GB HBM3", "pci_bus_id": "0000:06:00.0",
 		"driver_version": "550.54.15", "cuda_capability": "9.0",
 	} {
-		if got := at[name].GetStringVal(); got != want {
+		if got := attributes[name].GetStringVal(); got != want {
 			t.Errorf("attribute %s is %q, want %q", name, got, want)
 		}
 	}
 	for name, want := range map[string]int64{"index": 6, "memory": 81559, "numa_node": 1, "nvlink_island": 1} {
-		if got, ok := at[name]; !ok || got.GetIntVal() != want {
+		if got, ok := attributes[name]; !ok || got.GetIntVal() != want {
 			t.Errorf("attribute %s is %v, want %d", name, got, want)
 		}
 	}
-	if unit := at["memory"].GetUnit(); unit != "MiB" {
-		t.Errorf("memory is in %q", unit)
+	if unit := attributes["memory"].GetUnit(); unit != "MiB" {
+		t.Errorf("memory unit = %q, want MiB", unit)
 	}
 }
 
-func TestGroupingByModel(t *testing.T) {
-	a := serve(t, "grouping = \"model\"\nmock_gpus = 4")
-	groups := next(t, a.fingerprint())
+func TestFingerprint_GroupsByModel(t *testing.T) {
+	a := servePlugin(t, "grouping = \"model\"\nmock_gpus = 4")
+	groups := nextFingerprint(t, a.fingerprint())
 	if len(groups) != 1 {
 		t.Fatalf("%d groups, want 1", len(groups))
 	}
 	g := groups[0]
 	if g.GetVendor() != "nvidia" || g.GetDeviceType() != "gpu" || g.GetDeviceName() != "H100-80GB" || len(g.GetDevices()) != 4 {
-		t.Errorf("group %v", g)
+		t.Errorf("unexpected device group: %v", g)
 	}
 	if _, ok := g.GetAttributes()["uuid"]; ok {
-		t.Error("a group of several GPUs has the UUID of one")
+		t.Error("a group of several GPUs has a uuid attribute")
 	}
 	uuids := mockUUIDs(t)
 	r, err := a.Device.Device.Reserve(t.Context(), &devicepb.ReserveRequest{DeviceIds: []string{uuids[3], uuids[1]}})
@@ -291,48 +292,48 @@ func TestGroupingByModel(t *testing.T) {
 }
 
 // A fault in the fault file reaches Nomad and gangd, and so does the recovery. Nothing is sent unless the health changes.
-func TestHealthReachesNomadAndGangd(t *testing.T) {
-	a := serve(t, "")
+func TestHealth_IsReportedToNomadAndGangd(t *testing.T) {
+	a := servePlugin(t, "")
 	stream := a.fingerprint()
 	uuids := mockUUIDs(t)
-	if got := unhealthy(next(t, stream)); len(got) != 0 {
-		t.Fatalf("unhealthy at first: %v", got)
+	if got := unhealthyDevices(nextFingerprint(t, stream)); len(got) != 0 {
+		t.Fatalf("unhealthy GPUs before any fault: %v", got)
 	}
 	// These faults use another GPU, because they cause a probe, which could find the next fault before its XID arrives.
-	a.fault("xid 31 gpu 3")
-	a.fault("xid 63 gpu 3")
-	a.fault("xid 119 gpu 2")
-	got := unhealthy(next(t, stream))
+	a.injectFault("xid 31 gpu 3")
+	a.injectFault("xid 63 gpu 3")
+	a.injectFault("xid 119 gpu 2")
+	got := unhealthyDevices(nextFingerprint(t, stream))
 	if len(got) != 1 || !strings.Contains(got[uuids[2]], "XID 119") || !strings.Contains(got[uuids[2]], "--gpu-reset") {
 		t.Errorf("unhealthy after XID 119 on GPU 2: %v", got)
 	}
-	eventually(t, "gangd hears of GPU 2", func() bool { return slices.Equal(a.gangd.bad(), []int{2}) })
-	a.fault("xid 79 gpu 5")
-	if got := unhealthy(next(t, stream)); len(got) != 8 || !strings.Contains(got[uuids[0]], "XID 79") {
+	eventually(t, "GPU 2 is reported to gangd as unhealthy", func() bool { return slices.Equal(a.gangd.unhealthyIndexes(), []int{2}) })
+	a.injectFault("xid 79 gpu 5")
+	if got := unhealthyDevices(nextFingerprint(t, stream)); len(got) != 8 || !strings.Contains(got[uuids[0]], "XID 79") {
 		t.Errorf("unhealthy after XID 79: %v", got)
 	}
-	a.fault("recover gpu 5")
-	if got := slices.Collect(maps.Keys(unhealthy(next(t, stream)))); !slices.Equal(got, uuids[2:3]) {
-		t.Errorf("unhealthy after GPU 5 came back: %v", got)
+	a.injectFault("recover gpu 5")
+	if got := slices.Collect(maps.Keys(unhealthyDevices(nextFingerprint(t, stream)))); !slices.Equal(got, uuids[2:3]) {
+		t.Errorf("unhealthy after GPU 5 recovered: %v", got)
 	}
-	a.fault("recover gpu 2")
-	if got := unhealthy(next(t, stream)); len(got) != 0 {
-		t.Errorf("unhealthy after all came back: %v", got)
+	a.injectFault("recover gpu 2")
+	if got := unhealthyDevices(nextFingerprint(t, stream)); len(got) != 0 {
+		t.Errorf("unhealthy after all GPUs recovered: %v", got)
 	}
 	if got := a.gangd.count(); got != 5 {
-		t.Errorf("gangd was told %d inventories, want 5", got)
+		t.Errorf("gangd received %d inventories, want 5", got)
 	}
 	select {
 	case g, ok := <-stream:
-		t.Errorf("one more fingerprint, or the end of the stream (%v): %v", !ok, unhealthy(g))
+		t.Errorf("unexpected extra fingerprint (stream closed: %v): %v", !ok, unhealthyDevices(g))
 	default:
 	}
 }
 
-func TestReserve(t *testing.T) {
-	a := serve(t, "")
+func TestReserve_AcceptsOnlyHealthyGPUs(t *testing.T) {
+	a := servePlugin(t, "")
 	stream := a.fingerprint()
-	next(t, stream)
+	nextFingerprint(t, stream)
 	uuids := mockUUIDs(t)
 	r, err := a.Device.Device.Reserve(t.Context(), &devicepb.ReserveRequest{DeviceIds: uuids[4:5]})
 	if err != nil {
@@ -343,8 +344,8 @@ func TestReserve(t *testing.T) {
 	if !maps.Equal(res.GetEnvs(), want) || len(res.GetDevices()) != 0 || len(res.GetMounts()) != 0 {
 		t.Errorf("reservation %v, want the environment %v and no files of a simulated GPU", res, want)
 	}
-	a.fault("xid 119 gpu 4")
-	next(t, stream)
+	a.injectFault("xid 119 gpu 4")
+	nextFingerprint(t, stream)
 	for _, tt := range []struct{ id, want string }{
 		{uuids[4], "XID 119"},
 		{uuids[4], "unhealthy"},
@@ -352,21 +353,21 @@ func TestReserve(t *testing.T) {
 	} {
 		_, err := a.Device.Device.Reserve(t.Context(), &devicepb.ReserveRequest{DeviceIds: []string{tt.id}})
 		if err == nil || !strings.Contains(err.Error(), tt.want) {
-			t.Errorf("reserving %s: error %v does not say %q", tt.id, err, tt.want)
+			t.Errorf("reserving %s: error %v does not contain %q", tt.id, err, tt.want)
 		}
 	}
-	a.fault("recover gpu 4")
-	next(t, stream)
+	a.injectFault("recover gpu 4")
+	nextFingerprint(t, stream)
 	if _, err := a.Device.Device.Reserve(t.Context(), &devicepb.ReserveRequest{DeviceIds: uuids[4:5]}); err != nil {
 		t.Errorf("a recovered GPU is refused: %v", err)
 	}
 }
 
-func TestDeviceFilesOfRealGPUs(t *testing.T) {
+func TestDeviceNodes_ListsTheFilesOfRealGPUs(t *testing.T) {
 	var got []string
 	for _, d := range deviceNodes([]gpu.GPU{{Index: 0, Minor: 3}}) {
 		if d.HostPath != d.TaskPath || d.Permissions != "rw" {
-			t.Errorf("device file %+v", d)
+			t.Errorf("device file = %+v, want equal paths and permissions rw", d)
 		}
 		got = append(got, d.HostPath)
 	}
@@ -375,8 +376,8 @@ func TestDeviceFilesOfRealGPUs(t *testing.T) {
 	}
 }
 
-// measured returns the latest measurements of a GPU, formatted as the nomad CLI prints them.
-func measured(t *testing.T, a *agent, uuid string) (summary string, values map[string]string) {
+// readStats returns the latest measurements of a GPU, formatted as the nomad CLI prints them.
+func readStats(t *testing.T, a *agent, uuid string) (summary string, values map[string]string) {
 	t.Helper()
 	stream, err := a.Device.Device.Stats(t.Context(), &devicepb.StatsRequest{})
 	if err != nil {
@@ -388,7 +389,7 @@ func measured(t *testing.T, a *agent, uuid string) (summary string, values map[s
 	}
 	printed := func(v *structspb.StatValue) string {
 		if v.GetDesc() == "" {
-			t.Errorf("a value is not described: %v", v)
+			t.Errorf("a statistic has no description: %v", v)
 		}
 		text := v.GetStringVal().GetValue()
 		if n := v.GetIntNumeratorVal(); n != nil {
@@ -413,9 +414,9 @@ func measured(t *testing.T, a *agent, uuid string) (summary string, values map[s
 	return "", nil
 }
 
-func TestStats(t *testing.T) {
-	a := serve(t, "")
-	next(t, a.fingerprint())
+func TestStats_ReportsMeasurements(t *testing.T) {
+	a := servePlugin(t, "")
+	nextFingerprint(t, a.fingerprint())
 	uuid := mockUUIDs(t)[1]
 	want := map[string]string{
 		"Memory state": "1000 / 81559 MiB", "GPU utilization": "0 %", "Temperature": "92 C", "Power usage": "70 / 700 W",
@@ -425,14 +426,14 @@ func TestStats(t *testing.T) {
 	for _, line := range []string{
 		"process gpu 1 pid 4321 memory 1000MiB", "throttle heat gpu 1", "nvlink down gpu 1", "ecc gpu 1", "remap pending gpu 1",
 	} {
-		a.fault(line)
+		a.injectFault(line)
 	}
-	eventually(t, "a probe counts the links", func() bool { return len(a.gangd.bad()) > 0 })
-	if summary, got := measured(t, a, uuid); !maps.Equal(got, want) || summary != want["Memory state"] {
-		t.Errorf("measured %v, in short %q; want %v", got, summary, want)
+	eventually(t, "a probe finds the GPU unhealthy", func() bool { return len(a.gangd.unhealthyIndexes()) > 0 })
+	if summary, got := readStats(t, a, uuid); !maps.Equal(got, want) || summary != want["Memory state"] {
+		t.Errorf("got stats %v with summary %q, want %v", got, summary, want)
 	}
-	a.fault("recover gpu 1")
-	if _, got := measured(t, a, uuid); got["Throttle reasons"] != "none" || got["Row remapping"] != "none" {
+	a.injectFault("recover gpu 1")
+	if _, got := readStats(t, a, uuid); got["Throttle reasons"] != "none" || got["Row remapping"] != "none" {
 		t.Errorf("after the recovery: %v", got)
 	}
 }
@@ -450,7 +451,7 @@ func TestStats_OmitsUnreportedValues(t *testing.T) {
 }
 
 // A node without a driver offers no GPUs and logs the reason. The stream stays open in case the driver is loaded later.
-func TestNoDriver(t *testing.T) {
+func TestFingerprint_OffersNoGPUsWithoutADriver(t *testing.T) {
 	if _, err := gpu.Open(gpu.Config{}); err == nil {
 		t.Skip("this machine has an NVIDIA driver")
 	}
@@ -460,9 +461,9 @@ func TestNoDriver(t *testing.T) {
 	p := newPlugin(t.Context(), logger, func(context.Context, config, hclog.Logger) reporter { return gangd })
 	a := &agent{Device: plugintest.ServeDevice(t, p), t: t}
 	if _, err := a.Base.SetConfig(t.Context(), &basepb.SetConfigRequest{MsgpackConfig: plugintest.Config(t, configSchema(), "")}); err != nil {
-		t.Fatalf("a missing driver is no error of the configuration: %v", err)
+		t.Fatalf("SetConfig failed because of the missing NVIDIA driver: %v", err)
 	}
-	if got := next(t, a.fingerprint()); len(got) != 0 {
+	if got := nextFingerprint(t, a.fingerprint()); len(got) != 0 {
 		t.Errorf("groups without a driver: %v", got)
 	}
 	var line struct{ Error string }
@@ -470,7 +471,7 @@ func TestNoDriver(t *testing.T) {
 		t.Errorf("the log does not say what to do (%v): %s", err, log.firstLine())
 	}
 	if gangd.count() != 0 {
-		t.Error("gangd was told of GPUs that nobody could read")
+		t.Error("an inventory was reported to gangd although NVML is unavailable")
 	}
 }
 

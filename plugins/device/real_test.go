@@ -23,7 +23,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-func serveReal(t *testing.T) *agent {
+func serveWithRealNVML(t *testing.T) *agent {
 	t.Helper()
 	a := &agent{t: t, gangd: &fakeReporter{}}
 	a.Device = plugintest.ServeDevice(t, newPlugin(t.Context(), plugintest.Logger(t), func(context.Context, config, hclog.Logger) reporter { return a.gangd }))
@@ -36,11 +36,11 @@ func serveReal(t *testing.T) *agent {
 func (r *fakeReporter) newest() []gpu.Status {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.all[len(r.all)-1].GPUs
+	return r.inventories[len(r.inventories)-1].GPUs
 }
 
-// idleProcess starts a process that lives until the test ends.
-func idleProcess(t *testing.T, env ...string) int {
+// startIdleProcess starts a process that runs until the test ends, and returns its PID.
+func startIdleProcess(t *testing.T, env ...string) int {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "sleep", "600")
 	cmd.Env = append([]string{"A=b"}, env...)
@@ -53,44 +53,44 @@ func idleProcess(t *testing.T, env ...string) int {
 
 func TestPlugin_RealNVML(t *testing.T) {
 	nvmltest.Run(t, func(d *nvmltest.Driver) {
-		a := serveReal(t)
+		a := serveWithRealNVML(t)
 		stream := a.fingerprint()
-		if groups := next(t, stream); len(groups) != 8 || len(unhealthy(groups)) > 0 {
-			t.Fatalf("groups: %v", groups)
+		if groups := nextFingerprint(t, stream); len(groups) != 8 || len(unhealthyDevices(groups)) > 0 {
+			t.Fatalf("got groups %v, want 8 healthy ones", groups)
 		}
-		if summary, _ := measured(t, a, nvmltest.UUID(2)); summary != "0 / 81559 MiB" {
-			t.Errorf("memory: %s", summary)
+		if summary, _ := readStats(t, a, nvmltest.UUID(2)); summary != "0 / 81559 MiB" {
+			t.Errorf("memory summary = %s, want 0 / 81559 MiB", summary)
 		}
 		r, err := a.Device.Device.Reserve(t.Context(), &devicepb.ReserveRequest{DeviceIds: []string{nvmltest.UUID(2)}})
 		if got := r.GetContainerRes().GetEnvs()[taskconfig.PCIVariable(nvmltest.UUID(2))]; err != nil || got != "0000:3a:00.0" {
 			t.Errorf("PCI address for the driver: %q, %v", got, err)
 		}
 		d.Set("lost.3")
-		if bad := unhealthy(next(t, stream)); len(bad) != 1 || !strings.Contains(bad[nvmltest.UUID(3)], "GPU is lost") {
-			t.Errorf("unhealthy: %v", bad)
+		if bad := unhealthyDevices(nextFingerprint(t, stream)); len(bad) != 1 || !strings.Contains(bad[nvmltest.UUID(3)], "GPU is lost") {
+			t.Errorf("got unhealthy GPUs %v, want only the faulty one, with its reason", bad)
 		}
 	})
 }
 
 func TestPlugin_RealXID(t *testing.T) {
 	nvmltest.Run(t, func(d *nvmltest.Driver) {
-		stream := serveReal(t).fingerprint()
-		next(t, stream)
+		stream := serveWithRealNVML(t).fingerprint()
+		nextFingerprint(t, stream)
 		d.XID(6, 119)
-		if bad := unhealthy(next(t, stream)); len(bad) != 1 || !strings.Contains(bad[nvmltest.UUID(6)], "XID 119") {
-			t.Errorf("unhealthy: %v", bad)
+		if bad := unhealthyDevices(nextFingerprint(t, stream)); len(bad) != 1 || !strings.Contains(bad[nvmltest.UUID(6)], "XID 119") {
+			t.Errorf("got unhealthy GPUs %v, want only the faulty one, with its reason", bad)
 		}
 	})
 }
 
 func TestPlugin_ReportsOnlyForeignProcesses(t *testing.T) {
 	nvmltest.Run(t, func(d *nvmltest.Driver) {
-		shell := idleProcess(t)
-		rank := idleProcess(t, lane.EnvDir+"=/run/gangd/a")
-		job := idleProcess(t, reservationVariable(nvmltest.UUID(2))+"=2")
+		shell := startIdleProcess(t)
+		rank := startIdleProcess(t, lane.EnvDir+"=/run/gangd/a")
+		job := startIdleProcess(t, reservationVariable(nvmltest.UUID(2))+"=2")
 		d.Set("processes", fmt.Sprintf("0 g %d 4", shell), fmt.Sprintf("1 c %d 900", rank), fmt.Sprintf("2 c %d 900", job), fmt.Sprintf("3 c %d 700", shell))
-		a := serveReal(t)
-		next(t, a.fingerprint())
+		a := serveWithRealNVML(t)
+		nextFingerprint(t, a.fingerprint())
 		eventually(t, "the shell is reported", func() bool { return a.gangd.newest()[3].Foreign.Reason != "" })
 		for i, s := range linkGPUs(gpu.Inventory{GPUs: a.gangd.newest()}) {
 			if named := strings.Contains(s.ForeignUse, fmt.Sprintf("PID %d (sleep) with 700 MiB", shell)); !s.Healthy || i == 3 && !named || i != 3 && s.ForeignUse != "" {
@@ -98,7 +98,7 @@ func TestPlugin_ReportsOnlyForeignProcesses(t *testing.T) {
 			}
 		}
 		d.Set("processes")
-		eventually(t, "the report ends", func() bool { return a.gangd.newest()[3].Foreign == gpu.ForeignUse{} })
+		eventually(t, "the shell is no longer reported", func() bool { return a.gangd.newest()[3].Foreign == gpu.ForeignUse{} })
 	})
 }
 
@@ -116,7 +116,7 @@ func BenchmarkIdleNVMLCalls(b *testing.B) {
 		b.ReportMetric(float64(d.Calls()-before)/60, "calls/s")
 		for index, fault := range []func(){func() { d.XID(0, 119) }, func() { d.Set("lost.1") }} {
 			began := time.Now()
-			for fault(); !slices.Contains(gangd.bad(), index); time.Sleep(time.Millisecond) {
+			for fault(); !slices.Contains(gangd.unhealthyIndexes(), index); time.Sleep(time.Millisecond) {
 				if time.Since(began) > time.Minute {
 					b.Fatal("the fault is not reported")
 				}
@@ -163,7 +163,7 @@ func TestInspector_Origins(t *testing.T) {
 		"an unidentified container":                   {24, gpu.OriginUnknown},
 		"a login shell":                               {31, gpu.OriginForeign},
 		"a job that has another GPU":                  {32, gpu.OriginForeign},
-		"its parent has just exited":                  {40, gpu.OriginUnknown},
+		"a process whose parent has just exited":      {40, gpu.OriginUnknown},
 		"another PID namespace":                       {99, gpu.OriginUnknown},
 	} {
 		if got, _ := (inspector{proc: proc}).inspect(c.pid, uuid); got != c.want {

@@ -15,11 +15,11 @@ func TestRankExit_BackgroundChildren(t *testing.T) {
 	for name, end := range map[string]string{"success": "exit 0", "failure": "exit 1", "killed": "kill -9 $PPID $$"} {
 		t.Run(name, func(t *testing.T) {
 			l := newLab(t)
-			c := l.script("parent", fmt.Sprintf(`sleep 900 & echo child $!; setsid sleep 900 & echo child $!; %s`, end))
-			l.running(c, "")
-			ended := l.await("the end", isEnded).GetEnded()
+			c := l.wrappedScriptTask("parent", fmt.Sprintf(`sleep 900 & echo child $!; setsid sleep 900 & echo child $!; %s`, end))
+			l.startGang(c, "")
+			ended := l.awaitReport("the Ended report", isEnded).GetEnded()
 			if succeeded := ended.Outcome == linkpb.Outcome_OUTCOME_SUCCEEDED; succeeded != (name == "success") {
-				t.Errorf("ended: %v", ended)
+				t.Errorf("unexpected Ended report: %v", ended)
 			}
 			children := regexp.MustCompile(`child (\d+)`).FindAllStringSubmatch(l.output(c.ID), -1)
 			if len(children) < 2 {

@@ -20,8 +20,8 @@ import (
 // referenceDir holds the binary of the reference runner until all tests have finished.
 var referenceDir string
 
-// reference builds the reference runner. Its params can make it misbehave.
-var reference = sync.OnceValues(func() (path string, err error) {
+// buildReferenceRunner builds the reference runner once, and returns its path. A run's params can make that runner misbehave.
+var buildReferenceRunner = sync.OnceValues(func() (path string, err error) {
 	// Listing the source makes go test's cache depend on it. The cache cannot see what go build reads.
 	if err := filepath.WalkDir("../../jobspecs/ddim", func(_ string, _ fs.DirEntry, err error) error { return err }); err != nil {
 		return "", err
@@ -37,17 +37,17 @@ var reference = sync.OnceValues(func() (path string, err error) {
 	return path, nil
 })
 
-// reference returns a task that runs the reference runner.
-func (l *lab) reference(name, flags, more string) plugin.TaskConfig {
+// referenceTask returns a task that runs the reference runner.
+func (l *lab) referenceTask(name, flags, extraConfig string) plugin.TaskConfig {
 	l.t.Helper()
-	path, err := reference()
+	path, err := buildReferenceRunner()
 	if err != nil {
 		l.t.Fatal(err)
 	}
 	return l.task(name, fmt.Sprintf(`
 		launcher = ["/bin/sh", "-c", "exec $RUNNER"]
 		env { RUNNER = %q }
-		%s`, path+" "+flags, more))
+		%s`, path+" "+flags, extraConfig))
 }
 
 func (l *lab) runWith(attempt uint32, params, resume string) {
@@ -58,15 +58,15 @@ func (l *lab) runWith(attempt uint32, params, resume string) {
 	}}})
 }
 
-// expectClose waits for the lane to close with the given reason. The task's events must contain the reason too,
+// requireClosed waits for the lane to close with the given reason. The task's events must contain the reason too,
 // without any text quoted from the runner.
-func (l *lab) expectClose(events func() string, reason string) {
+func (l *lab) requireClosed(events func() string, reason string) {
 	l.t.Helper()
-	closed := l.await("that the lane is closed", isClosed).GetClosed()
+	closed := l.awaitReport("the Closed report", isClosed).GetClosed()
 	if !strings.Contains(closed.Reason, reason) {
-		l.t.Errorf("it closed since %q, want %q", closed.Reason, reason)
+		l.t.Errorf("the lane closed with reason %q, want %q", closed.Reason, reason)
 	}
-	eventually(l.t, "the task's events say so", func() bool { return strings.Contains(events(), gang.WithoutQuotes(closed.Reason)) })
+	eventually(l.t, "the task's events contain the reason", func() bool { return strings.Contains(events(), gang.WithoutQuotes(closed.Reason)) })
 }
 
 func TestLane_ClosesIfRunnerIsNeverReady(t *testing.T) {
@@ -80,10 +80,10 @@ func TestLane_ClosesIfRunnerIsNeverReady(t *testing.T) {
 			reason: fmt.Sprintf("version %d, this keeper %d", runner.Protocol+1, runner.Protocol),
 		},
 		"no hello": {
-			task:   func(l *lab) plugin.TaskConfig { return l.reference("mute", "-mute 1", `ready_timeout = "2s"`) },
+			task:   func(l *lab) plugin.TaskConfig { return l.referenceTask("mute", "-mute 1", `ready_timeout = "2s"`) },
 			reason: "ready_timeout",
 		},
-		"its socket's path is taken": {
+		"socket path is in use": {
 			task: func(l *lab) plugin.TaskConfig { return l.task("taken", "") },
 			before: func(l *lab, id string) {
 				if err := os.WriteFile(l.dir(id).RunnerSocket(1), nil, 0o600); err != nil {
@@ -95,14 +95,14 @@ func TestLane_ClosesIfRunnerIsNeverReady(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := newLab(t)
-			events := l.events()
+			events := l.collectEvents()
 			task := c.task(l)
 			l.start(task)
 			if c.before != nil {
 				c.before(l, task.ID)
 			}
 			l.admit(waitTimeout)
-			l.expectClose(events, c.reason)
+			l.requireClosed(events, c.reason)
 		})
 	}
 }
@@ -113,16 +113,16 @@ func TestCancel_IsNotDelayedByAFlood(t *testing.T) {
 	for _, fault := range []string{`"babble": {"rank": 1, "step": 10}`, `"flood": {"rank": 1, "mb": 100}`} {
 		t.Run(fault, func(t *testing.T) {
 			l := newLab(t)
-			c := l.reference("flood", "", "")
+			c := l.referenceTask("flood", "", "")
 			l.start(c)
 			l.admit(waitTimeout)
-			l.await("that the runner is ready", isReady)
+			l.awaitReport("the Ready report", isReady)
 			l.runWith(1, `{"steps": 1000, "step_ms": 50, "frames": 4, "width": 64, "height": 64, `+fault+`}`, "")
-			l.await("of steps", func(r *linkpb.KeeperReport) bool { return r.GetStep().GetI() > 20 })
+			l.awaitReport("a step beyond step 20", func(r *linkpb.KeeperReport) bool { return r.GetStep().GetI() > 20 })
 			began := time.Now()
 			l.cancel()
-			if ended := l.await("the end", isEnded).GetEnded(); ended.Outcome != linkpb.Outcome_OUTCOME_CANCELLED {
-				t.Errorf("ended: %v", ended)
+			if ended := l.awaitReport("the Ended report", isEnded).GetEnded(); ended.Outcome != linkpb.Outcome_OUTCOME_CANCELLED {
+				t.Errorf("unexpected Ended report: %v", ended)
 			}
 			t.Logf("cancelled in %s", time.Since(began).Round(time.Millisecond))
 		})
@@ -132,12 +132,12 @@ func TestCancel_IsNotDelayedByAFlood(t *testing.T) {
 // A runner that reports steps that it has not done is detected once it has no steps left to report.
 func TestRunner_FalseStepsAreDetected(t *testing.T) {
 	l := newLab(t)
-	events := l.events()
-	l.start(l.reference("liar", "", ""))
+	events := l.collectEvents()
+	l.start(l.referenceTask("liar", "", ""))
 	l.admit(waitTimeout)
-	l.await("that the runner is ready", isReady)
+	l.awaitReport("the Ready report", isReady)
 	l.runWith(1, `{"steps": 5, "frames": 4, "width": 64, "height": 64, "lie": {"rank": 1, "step": 2, "steps": 2}}`, "")
-	l.expectClose(events, "after step 5")
+	l.requireClosed(events, "after step 5")
 }
 
 // A damaged checkpoint, or a checkpoint of another model, is distinguished from other errors.
@@ -153,14 +153,14 @@ func TestResume_RejectsUnusableCheckpoint(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := newLab(t)
-			events := l.events()
-			l.start(l.reference("saver", "", ""))
+			events := l.collectEvents()
+			l.start(l.referenceTask("saver", "", ""))
 			l.admit(waitTimeout)
-			l.await("that the runner is ready", isReady)
+			l.awaitReport("the Ready report", isReady)
 			l.runWith(1, params, "")
-			l.await("a step", func(r *linkpb.KeeperReport) bool { return r.GetStep().GetI() > 1 })
+			l.awaitReport("a step", func(r *linkpb.KeeperReport) bool { return r.GetStep().GetI() > 1 })
 			l.save(1, 100)
-			saved := l.await("that it is saved", isSaved).GetSaved()
+			saved := l.awaitReport("the Saved report", isSaved).GetSaved()
 			if c.model == "" {
 				c.model = saved.ModelDigest
 			}
@@ -171,13 +171,13 @@ func TestResume_RejectsUnusableCheckpoint(t *testing.T) {
 				}
 			}
 			l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Yield{Yield: &linkpb.Yield{Gang: "sea-1", Attempt: 1, Reason: "preempted"}}})
-			l.await("that it has left", isEnded)
+			l.awaitReport("the Ended report", isEnded)
 			l.runWith(2, params, key)
 			isError := func(r *linkpb.KeeperReport) bool { return r.GetError() != nil }
-			if e := l.await("an error", isError).GetError(); e.Class != runner.ClassBadCheckpoint || !strings.Contains(e.Message, c.reason) {
-				t.Errorf("it said %v", e)
+			if e := l.awaitReport("an error", isError).GetError(); e.Class != runner.ClassBadCheckpoint || !strings.Contains(e.Message, c.reason) {
+				t.Errorf("unexpected error report: %v", e)
 			}
-			l.expectClose(events, c.reason)
+			l.requireClosed(events, c.reason)
 		})
 	}
 }

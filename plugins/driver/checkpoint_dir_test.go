@@ -19,8 +19,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// shell returns a task that runs a script without a launcher.
-func (l *lab) shell(name, script, config string) plugin.TaskConfig {
+// shellTask returns a task that runs a script without a launcher.
+func (l *lab) shellTask(name, script, config string) plugin.TaskConfig {
 	c := l.task(name, "")
 	c.DriverConfig = plugintest.Config(l.t, l.driver.TaskConfigSchema(),
 		fmt.Sprintf("protocol = \"none\"\ncommand = \"/bin/sh\"\nargs = [\"-c\", %q]\ncheckpoint_settle = \"50ms\"\n%s", script, config))
@@ -35,7 +35,7 @@ func (l *lab) awaitOutput(id, text string, count int) {
 // observeSave orders a passive save, and returns the first status of a settled directory.
 func (l *lab) observeSave() *linkpb.SaveStatus {
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Save{Save: &linkpb.Save{Gang: "sea-1", Attempt: 1, AtStep: 1, Barrier: true, Passive: true}}})
-	return l.await("a settled save", func(r *linkpb.KeeperReport) bool {
+	return l.awaitReport("a settled save", func(r *linkpb.KeeperReport) bool {
 		return r.GetSaveStatus() != nil && r.GetSaveStatus().Waiting == ""
 	}).GetSaveStatus()
 }
@@ -46,18 +46,18 @@ func (l *lab) releaseSave(s *linkpb.SaveStatus) {
 
 func TestCheckpointDir_SamePathForEveryRankAndAttempt(t *testing.T) {
 	l := newLab(t)
-	c := l.shell("same-path", `d=$GANGD_CHECKPOINT_DIR; echo "$(realpath $d) has [$(cat $d/state)]"
+	c := l.shellTask("same-path", `d=$GANGD_CHECKPOINT_DIR; echo "$(realpath $d) has [$(cat $d/state)]"
 		rm -r $d && mkdir $d && echo $RANK > $d/state && echo saved; sleep 600`, "")
-	l.running(c, "")
+	l.startGang(c, "")
 	l.awaitOutput(c.ID, "saved", 2)
 	s := l.observeSave()
 	if !s.Written || s.Signalled || s.Unhandled == "" || s.Warning != "" {
-		t.Errorf("status: %v", s)
+		t.Errorf("unexpected save status: %v", s)
 	}
 	l.releaseSave(s)
-	key, _ := l.commit(l.await("that it is saved", isSaved).GetSaved(), "")
+	key, _ := l.commit(l.awaitReport("the Saved report", isSaved).GetSaved(), "")
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Yield{Yield: &linkpb.Yield{Gang: "sea-1", Attempt: 1}}})
-	l.await("the end", isEnded)
+	l.awaitReport("the Ended report", isEnded)
 	l.resume(key)
 	l.awaitOutput(c.ID, "| /run/gangd-rank/checkpoint has []", 2)
 	for rank := range 2 {
@@ -65,13 +65,14 @@ func TestCheckpointDir_SamePathForEveryRankAndAttempt(t *testing.T) {
 	}
 }
 
-// resumeElsewhere saves a run, and resumes it as another gang in another allocation. Each rank of both prints a line that starts with "at".
+// resumeElsewhere saves a run, and resumes it as another gang in another allocation. Each rank of both gangs prints a
+// line that starts with "at". The function returns those lines.
 func (l *lab) resumeElsewhere(config func(plugin.TaskConfig) string) (before, after []string) {
 	const script = `d=$GANGD_CHECKPOINT_DIR; old=$(cat $d/state); rm -r $d && mkdir $d && echo $RANK >$d/state &&
 		echo "at $d $(realpath $d) $RANK [$old]"; sleep 600`
 	start := func(name string) plugin.TaskConfig {
 		c := l.task(name, "")
-		c.DriverConfig = l.shell(name, script, config(c)).DriverConfig
+		c.DriverConfig = l.shellTask(name, script, config(c)).DriverConfig
 		return c
 	}
 	lines := func(c plugin.TaskConfig) []string {
@@ -79,10 +80,10 @@ func (l *lab) resumeElsewhere(config func(plugin.TaskConfig) string) (before, af
 		return slices.Sorted(slices.Values(regexp.MustCompile(`at /.*`).FindAllString(l.output(c.ID), -1)))
 	}
 	first := start("first")
-	l.running(first, "")
+	l.startGang(first, "")
 	before = lines(first)
 	l.releaseSave(l.observeSave())
-	key, _ := l.commit(l.await("that it is saved", isSaved).GetSaved(), "")
+	key, _ := l.commit(l.awaitReport("the Saved report", isSaved).GetSaved(), "")
 	if err := l.driver.DestroyTask(l.t.Context(), first.ID, true); err != nil {
 		l.t.Fatal(err)
 	}
@@ -93,7 +94,7 @@ func (l *lab) resumeElsewhere(config func(plugin.TaskConfig) string) (before, af
 	second := start("second")
 	l.start(second)
 	l.admit(waitTimeout)
-	l.await("that it is ready", isReady)
+	l.awaitReport("the Ready report", isReady)
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: &linkpb.Run{
 		Gang: "sea-2", Attempt: 1, World: 2, Peers: []string{"127.0.0.1", "127.0.0.1"}, BlobUrl: "file://" + l.blobDir, Resume: key,
 	}}})
@@ -131,7 +132,7 @@ func TestCheckpointDir_ReachableWithoutTheKeepersMounts(t *testing.T) {
 	}
 }
 
-// The engine here mounts the source of its --volume option as Docker's daemon would, in the host's namespace.
+// The fake container engine mounts the source of its --volume option in the host's mount namespace, as Docker's daemon would.
 func TestCheckpointDir_EngineMountsWhatRanksCannotReplace(t *testing.T) {
 	docker := filepath.Join(t.TempDir(), "docker")
 	script := fmt.Sprintf(`#!/bin/sh
@@ -153,40 +154,40 @@ func TestCheckpointDir_EngineMountsWhatRanksCannotReplace(t *testing.T) {
 
 func TestCheckpointDir_TenantReachesItBehindALauncher(t *testing.T) {
 	l := newLab(t)
-	c := l.shell("tenant", `echo $RANK >$GANGD_CHECKPOINT_DIR/state && echo saved; sleep 600`, runAsTenant+"\nlauncher = [\"env\"]")
+	c := l.shellTask("tenant", `echo $RANK >$GANGD_CHECKPOINT_DIR/state && echo saved; sleep 600`, runAsTenant+"\nlauncher = [\"env\"]")
 	l.start(c)
-	run := l.tenantRun(ids(acmeID))
-	l.await("a request for admission", isAdmit)
+	run := l.tenantRun(userSpec(acmeID))
+	l.awaitReport("the admission request", isAdmit)
 	l.admitFor(run)
-	l.await("that it is ready", isReady)
+	l.awaitReport("the Ready report", isReady)
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: run}})
 	l.awaitOutput(c.ID, "saved", 2)
 	saves, _ := filepath.Glob(filepath.Join(l.stateDir, "checkpoints/*/*/checkpoint/state"))
 	if len(saves) != 2 {
-		t.Fatalf("the host has %q", saves)
+		t.Fatalf("got checkpoint files %q on the host, want 2", saves)
 	}
 	if err := os.Chmod(l.stateDir, 0o711); err != nil {
 		t.Fatal(err)
 	}
 	other := &process.Credential{UID: acmeID + 1, GID: acmeID + 1}
 	if err := other.Do(func() error { return unix.Stat(saves[0], new(unix.Stat_t)) }); !errors.Is(err, os.ErrPermission) {
-		t.Errorf("another user got %v", err)
+		t.Errorf("stat as another user = %v, want a permission error", err)
 	}
 }
 
 func TestCheckpointDir_FullDiskFailsTheSave(t *testing.T) {
 	l := newLab(t)
-	c := l.shell("full-disk", `head -c 8M /dev/zero > $GANGD_CHECKPOINT_DIR/model; echo saved; sleep 600`, "")
+	c := l.shellTask("full-disk", `head -c 8M /dev/zero > $GANGD_CHECKPOINT_DIR/model; echo saved; sleep 600`, "")
 	local := filepath.Join(c.TaskDir(), "local")
 	if err := syscall.Mount("tmpfs", local, "tmpfs", 0, "size=4m"); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { syscall.Unmount(local, syscall.MNT_DETACH) })
-	l.running(c, "")
+	l.startGang(c, "")
 	l.awaitOutput(c.ID, "saved", 2)
 	l.releaseSave(l.observeSave())
-	if report := l.await("a failed save", isCommitted).GetCommitted(); !strings.Contains(report.Error, "is full") {
-		t.Errorf("got %v", report)
+	if report := l.awaitReport("a failed save", isCommitted).GetCommitted(); !strings.Contains(report.Error, "is full") {
+		t.Errorf("got commit report %v, want a failed save", report)
 	}
 }
 
@@ -194,32 +195,32 @@ func TestCheckpointDir_FullDiskFailsTheSave(t *testing.T) {
 func TestCheckpointDir_LateOrderDoesNotUploadANewerSave(t *testing.T) {
 	l := newLab(t)
 	again := filepath.Join(t.TempDir(), "again")
-	c := l.shell("late-order", `cd $GANGD_CHECKPOINT_DIR; echo 1 > state; echo saved; until [ -e `+again+` ]; do sleep 0.05; done; echo 2 > state; sleep 600`, "")
-	l.running(c, "")
+	c := l.shellTask("late-order", `cd $GANGD_CHECKPOINT_DIR; echo 1 > state; echo saved; until [ -e `+again+` ]; do sleep 0.05; done; echo 2 > state; sleep 600`, "")
+	l.startGang(c, "")
 	l.awaitOutput(c.ID, "saved", 2)
 	first := l.observeSave()
 	if err := os.WriteFile(again, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	l.await("the second save", func(r *linkpb.KeeperReport) bool { return r.GetSaveStatus().GetVersion() > first.Version })
+	l.awaitReport("the second save", func(r *linkpb.KeeperReport) bool { return r.GetSaveStatus().GetVersion() > first.Version })
 	l.releaseSave(first)
-	if report := l.await("a failed save", isCommitted).GetCommitted(); report.Error == "" {
-		t.Errorf("got %v", report)
+	if report := l.awaitReport("a failed save", isCommitted).GetCommitted(); report.Error == "" {
+		t.Errorf("got commit report %v, want a failed save", report)
 	}
 }
 
 // Lightning handles SIGTERM without saving, and may not even exit.
 func TestCheckpointDir_IgnoredSIGTERMKeepsProgramsSave(t *testing.T) {
 	l := newLab(t)
-	c := l.shell("unanswered", `trap 'echo terminated' TERM; echo 1 > $GANGD_CHECKPOINT_DIR/state; echo saved; while :; do sleep 0.1; done`, "")
-	l.running(c, "")
+	c := l.shellTask("unanswered", `trap 'echo terminated' TERM; echo 1 > $GANGD_CHECKPOINT_DIR/state; echo saved; while :; do sleep 0.1; done`, "")
+	l.startGang(c, "")
 	l.awaitOutput(c.ID, "saved", 2)
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Save{Save: &linkpb.Save{
 		Gang: "sea-1", Attempt: 1, AtStep: 1, Barrier: true, Hold: true, Urgent: true, SelfSaving: true}}})
 	l.awaitOutput(c.ID, "terminated", 2)
-	s := l.await("the own save", func(r *linkpb.KeeperReport) bool { return r.GetSaveStatus().GetWritten() }).GetSaveStatus()
+	s := l.awaitReport("the status of the program's own save", func(r *linkpb.KeeperReport) bool { return r.GetSaveStatus().GetWritten() }).GetSaveStatus()
 	if !s.Unanswered || s.Exited || s.Waiting != "" {
-		t.Errorf("status: %v", s)
+		t.Errorf("unexpected save status: %v", s)
 	}
 }
 
@@ -234,17 +235,17 @@ func TestSharedCheckpointDir_WaitsForTheEarlierAttempt(t *testing.T) {
 	if err != nil || syscall.Flock(int(frozenKeeper.Fd()), syscall.LOCK_SH) != nil {
 		t.Fatal("cannot lock: ", err)
 	}
-	c := l.shell("shared", `echo $RANK > $GANGD_CHECKPOINT_DIR/rank-$RANK; echo saved; sleep 600`, fmt.Sprintf("checkpoint_dir = %q", shared))
+	c := l.shellTask("shared", `echo $RANK > $GANGD_CHECKPOINT_DIR/rank-$RANK; echo saved; sleep 600`, fmt.Sprintf("checkpoint_dir = %q", shared))
 	l.start(c)
 	l.admit(waitTimeout)
-	if !l.find(isAdmit).GetAdmit().WritesVolume {
-		t.Error("the leader is not told to fence the lane")
+	if !l.findReport(isAdmit).GetAdmit().WritesVolume {
+		t.Error("the admission request lacks WritesVolume, so the leader would not fence the lane")
 	}
-	l.await("that it is ready", isReady)
+	l.awaitReport("the Ready report", isReady)
 	l.resume("unused, because the directory exists")
-	l.await("that it waits", func(r *linkpb.KeeperReport) bool { return r.GetStoreWait().GetLocked() })
-	if l.find(isAccepted) != nil {
-		t.Fatal("the ranks started beside the earlier attempt")
+	l.awaitReport("a StoreWait report", func(r *linkpb.KeeperReport) bool { return r.GetStoreWait().GetLocked() })
+	if l.findReport(isAccepted) != nil {
+		t.Fatal("the ranks started while the earlier attempt held its lock")
 	}
 	frozenKeeper.Close()
 	l.awaitOutput(c.ID, "saved", 2)
@@ -260,9 +261,9 @@ func TestSharedCheckpointDir_WaitsForTheEarlierAttempt(t *testing.T) {
 
 func TestActivity_QuotesAnUnfinishedLine(t *testing.T) {
 	l := newLab(t)
-	l.running(l.shell("progress-bar", `[ $RANK = 1 ] && printf 'epoch 1\n10%%\r20%%'; sleep 600`, ""), "")
-	activity := l.await("the progress bar", func(r *linkpb.KeeperReport) bool { return r.GetActivity().GetLastLine() != "" }).GetActivity()
+	l.startGang(l.shellTask("progress-bar", `[ $RANK = 1 ] && printf 'epoch 1\n10%%\r20%%'; sleep 600`, ""), "")
+	activity := l.awaitReport("the progress bar", func(r *linkpb.KeeperReport) bool { return r.GetActivity().GetLastLine() != "" }).GetActivity()
 	if activity.LastLine != "20%" || activity.Rank != 1 {
-		t.Errorf("got %v", activity)
+		t.Errorf("got activity %v, want the unfinished line of rank 1", activity)
 	}
 }

@@ -12,7 +12,7 @@ import (
 func TestKeeperCrash_IsReportedAndItsTraceOutlivesTheLane(t *testing.T) {
 	l := newLab(t)
 	c := l.task("parent", "")
-	l.running(c, "wait")
+	l.startGang(c, "wait")
 	k, err := l.dir(c.ID).Keeper()
 	if err != nil {
 		t.Fatal(err)
@@ -24,7 +24,7 @@ func TestKeeperCrash_IsReportedAndItsTraceOutlivesTheLane(t *testing.T) {
 	exit := l.wait(c.ID)
 	match := regexp.MustCompile(`^keeper crashed: SIGABRT: abort; the stack trace is in (\S+) on the node$`).FindStringSubmatch(exit.Message)
 	if match == nil || exit.Code == 0 {
-		t.Fatalf("exit %+v", exit)
+		t.Fatalf("unexpected task exit: %+v", exit)
 	}
 	l.destroy(c.ID)
 

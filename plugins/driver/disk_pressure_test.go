@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// No driver samples the disk here, as when a rank fails between two samples.
+// No driver samples the disk in this test. That simulates a rank that fails between two samples.
 func TestDiskPressure_KeeperReportsItBeforeAFailure(t *testing.T) {
 	for file, offender := range map[string]bool{"alloc/member/local/output/sea-1-1/large": true, "foreign": false} {
 		t.Run(filepath.Base(file), func(t *testing.T) {
@@ -28,22 +28,22 @@ func TestDiskPressure_KeeperReportsItBeforeAFailure(t *testing.T) {
 			if err := os.MkdirAll(filepath.Join(c.AllocDir, "member", "local"), 0o777); err != nil {
 				t.Fatal(err)
 			}
-			l.running(c, "wait")
+			l.startGang(c, "wait")
 			if err := os.WriteFile(filepath.Join(disk, file), make([]byte, 17<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
 				t.Fatalf("filling the disk: %v", err)
 			}
 			if err := syscall.Kill(l.pids(c.ID)[0], syscall.SIGKILL); err != nil {
 				t.Fatal(err)
 			}
-			l.await("that the lane closed", isClosed)
-			first := l.find(func(r *linkpb.KeeperReport) bool {
+			l.awaitReport("the Closed report", isClosed)
+			first := l.findReport(func(r *linkpb.KeeperReport) bool {
 				return r.GetDiskPressure() != nil || r.GetError() != nil || isRankExit(r) || isEnded(r)
 			})
 			if p := first.GetDiskPressure(); p == nil || p.GetOffender() != offender {
 				t.Errorf("the first report of the failure is %v", first)
 			}
-			if kept := l.find(isEnded).GetEnded().GetUploading(); kept != offender {
-				t.Errorf("files were kept: %t", kept)
+			if kept := l.findReport(isEnded).GetEnded().GetUploading(); kept != offender {
+				t.Errorf("Ended.Uploading = %t, want true only for the offending lane", kept)
 			}
 		})
 	}

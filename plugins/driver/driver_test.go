@@ -24,30 +24,30 @@ import (
 
 func TestGang_RunsFromAdmissionToArtifact(t *testing.T) {
 	l := newLab(t)
-	events := l.events()
+	events := l.collectEvents()
 	c := l.task("serve", "env {\n COLOUR = \"red\"\n}")
 	l.start(c)
-	admit := l.await("a request to be admitted", isAdmit).GetAdmit()
+	admit := l.awaitReport("the admission request", isAdmit).GetAdmit()
 	if admit.Lane != "lane-1" || admit.Allocation != "alloc-1" || admit.State != linkpb.LaneState_LANE_STATE_NEW ||
 		!slices.Equal(admit.GpuUuids, []string{l.uuids[2], l.uuids[4]}) {
-		t.Errorf("asked to be admitted with %v", admit)
+		t.Errorf("unexpected admission request: %v", admit)
 	}
 	if pids := l.pids(c.ID); len(pids) > 0 {
 		t.Fatalf("processes %v run before admission", pids)
 	}
 	l.admit(waitTimeout)
-	if digest := l.await("ready", isReady).GetReady().ModelDigest; digest != "digest-1" {
-		t.Errorf("model digest %q", digest)
+	if digest := l.awaitReport("the Ready report", isReady).GetReady().ModelDigest; digest != "digest-1" {
+		t.Errorf("model digest = %q, want digest-1", digest)
 	}
 	l.run("")
-	if port := l.await("accepted", isAccepted).GetAccepted().MasterPort; port == 0 {
+	if port := l.awaitReport("the Accepted report", isAccepted).GetAccepted().MasterPort; port == 0 {
 		t.Error("member 0 reserved no master port")
 	}
-	ended := l.await("the end", isEnded).GetEnded()
+	ended := l.awaitReport("the Ended report", isEnded).GetEnded()
 	if ended.Outcome != linkpb.Outcome_OUTCOME_SUCCEEDED || ended.ProcessesGone {
-		t.Errorf("ended with %v", ended)
+		t.Errorf("unexpected Ended report: %v", ended)
 	}
-	artifact := l.await("the result", func(r *linkpb.KeeperReport) bool { return r.GetResult() != nil }).GetResult().Artifact
+	artifact := l.awaitReport("the result", func(r *linkpb.KeeperReport) bool { return r.GetResult() != nil }).GetResult().Artifact
 	if content, err := os.ReadFile(filepath.Join(l.blobDir, artifact.GetKey())); err != nil || string(content) != "a red ball" {
 		t.Errorf("artifact %v: %q, %v", artifact, content, err)
 	}
@@ -57,8 +57,8 @@ func TestGang_RunsFromAdmissionToArtifact(t *testing.T) {
 			return s.GetRank() == rank && s.GetI() == 50 ||
 				slices.ContainsFunc(s.GetOthers(), func(o *linkpb.RankStep) bool { return o.GetRank() == rank && o.GetI() == 50 })
 		}
-		if l.find(events) == nil {
-			t.Errorf("the last step of rank %d was not told", rank)
+		if l.findReport(events) == nil {
+			t.Errorf("the last step of rank %d was not reported", rank)
 		}
 	}
 	result, err := l.driver.ExecTask(context.Background(), c.ID, []string{"sh", "-c", "echo $COLOUR $LOCAL_WORLD_SIZE $NVIDIA_VISIBLE_DEVICES; exit 4"}, time.Second)
@@ -70,62 +70,62 @@ func TestGang_RunsFromAdmissionToArtifact(t *testing.T) {
 		t.Errorf("exec truncated its output to %d bytes without a warning: %v", len(result.Stdout), err)
 	}
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Close{Close: &linkpb.Close{Reason: "idle for long"}}})
-	l.await("closed", isClosed)
+	l.awaitReport("the Closed report", isClosed)
 	if exit := l.wait(c.ID); exit.Code != 0 || exit.Message != "" {
-		t.Errorf("exit %+v", exit)
+		t.Errorf("unexpected task exit: %+v", exit)
 	}
 	for _, want := range []string{"Admitted by gangd (lane lane-1)", "Runner ready: 2 ranks in ", "Gang sea-1 attempt 1 started (member 0, ranks 0-1)", "Gang sea-1 attempt 1 finished", "closed by gangd: idle for long"} {
-		eventually(t, "the task's events say "+want, func() bool { return strings.Contains(events(), want) })
+		eventually(t, "the task's events contain "+want, func() bool { return strings.Contains(events(), want) })
 	}
 	output, err := os.ReadFile(l.dir(c.ID).Output("stdout"))
 	if err != nil || !strings.Contains(string(output), "rank 1 | running sea-1 as rank 1 of 2, master 127.0.0.1:") {
-		t.Errorf("kept output: %s, %v", output, err)
+		t.Errorf("the lane's stdout lacks the line of rank 1: %s, %v", output, err)
 	}
 }
 
-func TestARefusedLaneStartsNothing(t *testing.T) {
+func TestLane_StartsNothingIfRefused(t *testing.T) {
 	l := newLab(t)
 	c := l.task("serve", "")
 	l.start(c)
-	l.await("a request to be admitted", isAdmit)
+	l.awaitReport("the admission request", isAdmit)
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_NotAdmitted{NotAdmitted: &linkpb.Refused{Reason: "the lane is closed"}}})
 	exit := l.wait(c.ID)
 	if exit.Code != 1 || exit.Message != "gangd refused lane lane-1: the lane is closed" {
-		t.Errorf("exit %+v", exit)
+		t.Errorf("unexpected task exit: %+v", exit)
 	}
 	if output, err := os.ReadFile(l.dir(c.ID).Output("stdout")); err == nil {
 		t.Errorf("a runner wrote %s", output)
 	}
 	status, err := l.driver.InspectTask(context.Background(), c.ID)
 	if err != nil || status.State != plugin.TaskExited || status.Exit != exit {
-		t.Errorf("inspected %+v, %v", status, err)
+		t.Errorf("InspectTask = %+v, %v; want an exited task", status, err)
 	}
 }
 
-func TestCancelLeavesNothing(t *testing.T) {
+func TestCancel_KillsAllProcesses(t *testing.T) {
 	for _, behavior := range []string{"stubborn", "parent"} {
 		t.Run(behavior, func(t *testing.T) {
 			l := newLab(t)
 			c := l.task(behavior, "")
-			l.running(c, "wait")
-			ranks := l.allPIDs(c.ID)
+			l.startGang(c, "wait")
+			ranks := l.allProcesses(c.ID)
 			if least := map[string]int{"stubborn": 2, "parent": 4}[behavior]; len(ranks) < least {
 				t.Fatalf("the lane has processes %v, want at least %d", ranks, least)
 			}
 			began := time.Now()
 			l.cancel()
-			ended := l.await("the end", isEnded).GetEnded()
+			ended := l.awaitReport("the Ended report", isEnded).GetEnded()
 			if ended.Outcome != linkpb.Outcome_OUTCOME_CANCELLED || !ended.ProcessesGone {
-				t.Errorf("ended with %v", ended)
+				t.Errorf("unexpected Ended report: %v", ended)
 			}
-			t.Logf("gone %v after the order", time.Since(began).Round(time.Millisecond))
+			t.Logf("the processes were gone %v after the order", time.Since(began).Round(time.Millisecond))
 			for _, r := range ranks {
 				if r.Alive() {
-					t.Errorf("process %d lives", r.PID)
+					t.Errorf("process %d is still alive", r.PID)
 				}
 			}
 			if exit := l.wait(c.ID); exit.Code != 0 {
-				t.Errorf("exit %+v", exit)
+				t.Errorf("unexpected task exit: %+v", exit)
 			}
 		})
 	}
@@ -134,20 +134,20 @@ func TestCancelLeavesNothing(t *testing.T) {
 func TestLane_ClosesWhenARankIsKilled(t *testing.T) {
 	l := newLab(t)
 	c := l.task("parent", "")
-	l.running(c, "wait")
+	l.startGang(c, "wait")
 	syscall.Kill(l.pids(c.ID)[1], syscall.SIGKILL)
-	exited := l.await("the rank's exit", isRankExit).GetRankExit()
+	exited := l.awaitReport("the rank's exit", isRankExit).GetRankExit()
 	if exited.Rank != 1 || exited.Signal != 9 || exited.Gang != "sea-1" {
-		t.Errorf("told of %v", exited)
+		t.Errorf("unexpected RankExit report: %v", exited)
 	}
-	if ended := l.await("the end", isEnded).GetEnded(); ended.Outcome != linkpb.Outcome_OUTCOME_RANK_LOST || !ended.ProcessesGone {
-		t.Errorf("ended with %v", ended)
+	if ended := l.awaitReport("the Ended report", isEnded).GetEnded(); ended.Outcome != linkpb.Outcome_OUTCOME_RANK_LOST || !ended.ProcessesGone {
+		t.Errorf("unexpected Ended report: %v", ended)
 	}
-	if left := l.allPIDs(c.ID); len(left) > 0 {
+	if left := l.allProcesses(c.ID); len(left) > 0 {
 		t.Errorf("processes %v are left", left)
 	}
 	if exit := l.wait(c.ID); exit.Signal != 9 || !strings.Contains(exit.Message, "rank 1 was killed by SIGKILL") {
-		t.Errorf("exit %+v", exit)
+		t.Errorf("unexpected task exit: %+v", exit)
 	}
 }
 
@@ -155,71 +155,71 @@ func TestRunner_FailuresAreReported(t *testing.T) {
 	t.Run("in a run", func(t *testing.T) {
 		l := newLab(t)
 		c := l.task("serve", "")
-		l.running(c, "crash")
-		failure := l.await("the error", func(r *linkpb.KeeperReport) bool { return r.GetError() != nil }).GetError()
+		l.startGang(c, "crash")
+		failure := l.awaitReport("the error", func(r *linkpb.KeeperReport) bool { return r.GetError() != nil }).GetError()
 		if failure.Class != runner.ClassInternal || failure.Refusal || failure.Retryable || failure.Message != "it makes no sense" {
-			t.Errorf("told of %v", failure)
+			t.Errorf("unexpected error report: %v", failure)
 		}
 		if exit := l.wait(c.ID); !strings.HasSuffix(exit.Message, "failed (internal)") {
-			t.Errorf("exit %+v", exit)
+			t.Errorf("unexpected task exit: %+v", exit)
 		}
 	})
-	t.Run("before it is ready", func(t *testing.T) {
+	t.Run("before the runner is ready", func(t *testing.T) {
 		l := newLab(t)
 		c := l.task("dies", "")
 		l.start(c)
 		l.admit(waitTimeout)
-		closed := l.await("closed", isClosed).GetClosed()
+		closed := l.awaitReport("the Closed report", isClosed).GetClosed()
 		if !closed.RunnerFailed || !strings.Contains(closed.Reason, "exited with code 3 (its last line: the weights are on the moon) before the runner was ready") {
-			t.Errorf("closed with %v", closed)
+			t.Errorf("unexpected Closed report: %v", closed)
 		}
 	})
-	t.Run("with a file that is not its own", func(t *testing.T) {
+	t.Run("result outside the output directory", func(t *testing.T) {
 		l := newLab(t)
-		l.running(l.task("serve", ""), "escape")
-		failure := l.await("an error", func(r *linkpb.KeeperReport) bool { return r.GetError() != nil }).GetError()
+		l.startGang(l.task("serve", ""), "escape")
+		failure := l.awaitReport("an error", func(r *linkpb.KeeperReport) bool { return r.GetError() != nil }).GetError()
 		if failure.Class != "bad_output" || failure.Retryable {
-			t.Errorf("ended with %v", failure)
+			t.Errorf("got error report %v, want a bad_output error that is not retryable", failure)
 		}
 	})
 }
 
-func TestNomadStopsATask(t *testing.T) {
+func TestStopTask_EndsTheGang(t *testing.T) {
 	l := newLab(t)
 	c := l.task("stubborn", `kill_grace = "100ms"`)
-	l.running(c, "wait")
+	l.startGang(c, "wait")
 	if err := l.driver.StopTask(context.Background(), c.ID, time.Second, ""); err != nil {
 		t.Fatal(err)
 	}
-	if ended := l.await("the end", isEnded).GetEnded(); ended.Outcome != linkpb.Outcome_OUTCOME_TASK_STOPPED || !ended.ProcessesGone {
-		t.Errorf("ended with %v", ended)
+	if ended := l.awaitReport("the Ended report", isEnded).GetEnded(); ended.Outcome != linkpb.Outcome_OUTCOME_TASK_STOPPED || !ended.ProcessesGone {
+		t.Errorf("unexpected Ended report: %v", ended)
 	}
-	if closed := l.await("closed", isClosed).GetClosed(); !closed.StoppedByNomad {
-		t.Errorf("closed with %v", closed)
+	if closed := l.awaitReport("the Closed report", isClosed).GetClosed(); !closed.StoppedByNomad {
+		t.Errorf("unexpected Closed report: %v", closed)
 	}
-	if left := l.allPIDs(c.ID); len(left) > 0 {
+	if left := l.allProcesses(c.ID); len(left) > 0 {
 		t.Errorf("processes %v are left", left)
 	}
 }
 
-func TestDestroyNeedsForceWhileATaskRuns(t *testing.T) {
+func TestDestroyTask_NeedsForceWhileRunning(t *testing.T) {
 	l := newLab(t)
 	c := l.task("parent", "")
-	l.running(c, "wait")
+	l.startGang(c, "wait")
 	if err := l.driver.DestroyTask(context.Background(), c.ID, false); err == nil {
 		t.Error("a running task was destroyed without force")
 	}
 	l.destroy(c.ID)
 	if _, err := l.driver.WaitTask(context.Background(), c.ID); err == nil {
-		t.Error("the task is still known")
+		t.Error("WaitTask succeeded for a destroyed task")
 	}
 }
 
-func TestRanksDieWithTheirKeeper(t *testing.T) {
+func TestRanks_DieWithTheirKeeper(t *testing.T) {
 	l := newLab(t)
 	c := l.task("parent", "")
-	l.running(c, "wait")
-	ranks := l.allPIDs(c.ID)
+	l.startGang(c, "wait")
+	ranks := l.allProcesses(c.ID)
 	k, err := l.dir(c.ID).Keeper()
 	if err != nil {
 		t.Fatal(err)
@@ -229,7 +229,7 @@ func TestRanksDieWithTheirKeeper(t *testing.T) {
 	}
 	exit := l.wait(c.ID)
 	if !strings.HasPrefix(exit.Message, "keeper lost") {
-		t.Errorf("exit %+v", exit)
+		t.Errorf("unexpected task exit: %+v", exit)
 	}
 	for _, r := range ranks {
 		if r.Alive() {
@@ -248,7 +248,7 @@ func TestStartTask_IsIdempotent(t *testing.T) {
 	}
 }
 
-func TestOutOfMemoryIsTold(t *testing.T) {
+func TestLane_ReportsOOMKill(t *testing.T) {
 	l := newLab(t)
 	c := l.task("hog", "")
 	c.Resources.MemoryMiB = 256
@@ -257,11 +257,11 @@ func TestOutOfMemoryIsTold(t *testing.T) {
 		t.Skipf("memory cannot be limited here: %+v, %v", k, err)
 	}
 	l.admit(waitTimeout)
-	if closed := l.await("closed", isClosed).GetClosed(); !strings.Contains(closed.Reason, "out of memory") {
-		t.Errorf("closed with %v", closed)
+	if closed := l.awaitReport("the Closed report", isClosed).GetClosed(); !strings.Contains(closed.Reason, "out of memory") {
+		t.Errorf("unexpected Closed report: %v", closed)
 	}
 	if exit := l.wait(c.ID); !exit.OOMKilled || exit.Signal != 9 {
-		t.Errorf("exit %+v", exit)
+		t.Errorf("unexpected task exit: %+v", exit)
 	}
 }
 
@@ -289,14 +289,14 @@ func TestTask_SurvivesAKilledPlugin(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.admit(waitTimeout)
-	l.await("ready", isReady)
+	l.awaitReport("the Ready report", isReady)
 	l.run("wait")
-	l.await("accepted", isAccepted)
-	ranks := l.allPIDs(c.ID)
+	l.awaitReport("the Accepted report", isAccepted)
+	ranks := l.allProcesses(c.ID)
 	child.Process.Kill()
 	child.Wait()
 
-	events := l.events()
+	events := l.collectEvents()
 	handle := plugin.TaskHandle{Version: 1, Config: c, State: state}
 	if err := l.driver.RecoverTask(context.Background(), handle); err != nil {
 		t.Fatal(err)
@@ -305,13 +305,13 @@ func TestTask_SurvivesAKilledPlugin(t *testing.T) {
 		t.Errorf("the lane is %q after its plugin was killed", got)
 	}
 	if len(ranks) != 2 || !ranks[0].Alive() || !ranks[1].Alive() {
-		t.Errorf("ranks %v do not all live", ranks)
+		t.Errorf("got ranks %v, want two live ones", ranks)
 	}
 	l.cancel()
 	if exit := l.wait(c.ID); exit.Code != 0 {
-		t.Errorf("exit %+v", exit)
+		t.Errorf("unexpected task exit: %+v", exit)
 	}
-	eventually(t, "events of the time without plugin and after are told", func() bool {
+	eventually(t, "the recovered task's events report the cancellation", func() bool {
 		return strings.Contains(events(), "Gang sea-1 attempt 1 cancelled: by its user")
 	})
 }
@@ -322,7 +322,7 @@ func TestRecoverTask_OfAnEndedLane(t *testing.T) {
 	if err := dead.Run(); err != nil {
 		t.Fatal(err)
 	}
-	recovered := func(name string, record func(lane.Dir)) plugin.ExitResult {
+	recoverExit := func(name string, record func(lane.Dir)) plugin.ExitResult {
 		c := plugin.TaskConfig{ID: name, Name: name, AllocID: "alloc-1"}
 		dir := l.dir(c.ID)
 		lock, err := dir.Lock()
@@ -341,39 +341,39 @@ func TestRecoverTask_OfAnEndedLane(t *testing.T) {
 		defer l.destroy(c.ID)
 		return l.wait(c.ID)
 	}
-	exit := recovered("said how", func(dir lane.Dir) {
+	exit := recoverExit("said how", func(dir lane.Dir) {
 		if err := dir.SetExit(lane.Exit{Code: 7, Message: "rank 0 failed"}); err != nil {
 			t.Fatal(err)
 		}
 	})
 	if exit.Code != 7 || exit.Message != "rank 0 failed" {
-		t.Errorf("exit %+v", exit)
+		t.Errorf("unexpected task exit: %+v", exit)
 	}
-	if exit := recovered("lost", func(lane.Dir) {}); !strings.HasPrefix(exit.Message, "keeper lost") {
-		t.Errorf("exit %+v", exit)
+	if exit := recoverExit("lost", func(lane.Dir) {}); !strings.HasPrefix(exit.Message, "keeper lost") {
+		t.Errorf("unexpected task exit: %+v", exit)
 	}
-	if exit := recovered("rebooted", func(dir lane.Dir) { dir.Remove() }); !strings.HasPrefix(exit.Message, "keeper lost") {
-		t.Errorf("exit %+v", exit)
+	if exit := recoverExit("rebooted", func(dir lane.Dir) { dir.Remove() }); !strings.HasPrefix(exit.Message, "keeper lost") {
+		t.Errorf("unexpected task exit: %+v", exit)
 	}
 }
 
-func TestLogsReachNomadBeforeAndAfterItsDeath(t *testing.T) {
+func TestLogs_ReachNomadAcrossAnAgentRestart(t *testing.T) {
 	l := newLab(t)
 	c := l.task("serve", "")
 	c.StdoutPath = filepath.Join(t.TempDir(), "stdout.fifo")
 	if err := unix.Mkfifo(c.StdoutPath, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	l.running(c, "chatter") // nothing reads the FIFO yet
-	first := openReader(t, c.StdoutPath)
-	eventually(t, "the lines from before anyone read are there", func() bool {
+	l.startGang(c, "chatter") // nothing reads the FIFO yet
+	first := openFIFOReader(t, c.StdoutPath)
+	eventually(t, "the first reader gets the lines written before it opened the FIFO", func() bool {
 		return strings.Contains(first.String(), "rank 0 | runner up") && strings.Contains(first.String(), "rank 1 | line 9\n")
 	})
 	first.file.Close() // simulates killing the Nomad agent
-	kept := func() string { content, _ := os.ReadFile(l.dir(c.ID).Output("stdout")); return string(content) }
-	lines := strings.Count(kept(), "\n")
-	eventually(t, "the ranks go on while nobody reads", func() bool { return strings.Count(kept(), "\n") > lines+50 })
-	second := openReader(t, c.StdoutPath)
+	readOutput := func() string { content, _ := os.ReadFile(l.dir(c.ID).Output("stdout")); return string(content) }
+	lines := strings.Count(readOutput(), "\n")
+	eventually(t, "the ranks keep printing while the FIFO has no reader", func() bool { return strings.Count(readOutput(), "\n") > lines+50 })
+	second := openFIFOReader(t, c.StdoutPath)
 	defer second.file.Close()
 	eventually(t, "the new agent gets lines", func() bool { return strings.Count(second.String(), "\n") > 50 })
 	l.cancel()
@@ -383,9 +383,9 @@ func TestLogsReachNomadBeforeAndAfterItsDeath(t *testing.T) {
 func TestProtocolNone_RunsAProgram(t *testing.T) {
 	l := newLab(t)
 	c := l.task("plain", `protocol = "none"`)
-	l.running(c, "")
-	if ended := l.await("the end", isEnded).GetEnded(); ended.Outcome != linkpb.Outcome_OUTCOME_SUCCEEDED || !ended.ProcessesGone {
-		t.Errorf("ended with %v", ended)
+	l.startGang(c, "")
+	if ended := l.awaitReport("the Ended report", isEnded).GetEnded(); ended.Outcome != linkpb.Outcome_OUTCOME_SUCCEEDED || !ended.ProcessesGone {
+		t.Errorf("unexpected Ended report: %v", ended)
 	}
 	output, err := os.ReadFile(l.dir(c.ID).Output("stdout"))
 	if err != nil {
@@ -397,40 +397,40 @@ func TestProtocolNone_RunsAProgram(t *testing.T) {
 		}
 	}
 	if got := l.state(c.ID); got != "idle" {
-		t.Errorf("the lane is %q", got)
+		t.Errorf("lane state = %q, want idle", got)
 	}
 }
 
 // The lane is the second member of a gang of two, and each member has two GPUs.
 func TestRanks_OneProcessPerNode(t *testing.T) {
 	l := newLab(t)
-	events := l.events()
+	events := l.collectEvents()
 	c := l.task("serve", `processes = "node"`)
 	l.start(c)
 	l.admit(waitTimeout)
-	l.await("ready", isReady)
+	l.awaitReport("the Ready report", isReady)
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: &linkpb.Run{
 		Gang: "sea-1", Attempt: 1, Member: 1, FirstRank: 2, World: 4, Peers: []string{"10.0.0.1", "10.0.0.1", "127.0.0.1", "127.0.0.1"},
 		MasterAddress: "10.0.0.1", MasterPort: 29500, Params: []byte(`{"do":"wait"}`), BlobUrl: "file://" + l.blobDir,
 	}}})
-	l.await("the run's stage", func(r *linkpb.KeeperReport) bool { return r.GetStage() != nil && r.GetStage().Rank == 1 })
+	l.awaitReport("the run's stage", func(r *linkpb.KeeperReport) bool { return r.GetStage() != nil && r.GetStage().Rank == 1 })
 	pids := l.pids(c.ID)
 	if len(pids) != 1 {
 		t.Fatalf("processes %v, want one", pids)
 	}
-	kept := func() string { content, _ := os.ReadFile(l.dir(c.ID).Output("stdout")); return string(content) }
+	readOutput := func() string { content, _ := os.ReadFile(l.dir(c.ID).Output("stdout")); return string(content) }
 	const want = "rank 1 | running sea-1 as rank 1 of 2, master 10.0.0.1:29500"
-	eventually(t, "its output says that it is "+want, func() bool { return strings.Contains(kept(), want) })
+	eventually(t, "the lane's output contains "+want, func() bool { return strings.Contains(readOutput(), want) })
 	syscall.Kill(pids[0], syscall.SIGKILL)
-	if exited := l.await("the rank's exit", isRankExit).GetRankExit(); exited.Rank != 1 {
-		t.Errorf("told of %v", exited)
+	if exited := l.awaitReport("the rank's exit", isRankExit).GetRankExit(); exited.Rank != 1 {
+		t.Errorf("unexpected RankExit report: %v", exited)
 	}
 	eventually(t, "the task's events name the rank", func() bool {
 		return strings.Contains(events(), "started (member 1, rank 1)") && strings.Contains(events(), "rank 1 was killed by SIGKILL")
 	})
 }
 
-func TestGPUsInUseAreNotTouched(t *testing.T) {
+func TestLane_WaitsForGPUsInUse(t *testing.T) {
 	l := newLab(t)
 	if err := os.WriteFile(l.faultFile, []byte("process gpu 4 pid 4242 memory 900MiB\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -440,7 +440,7 @@ func TestGPUsInUseAreNotTouched(t *testing.T) {
 	l.admit(waitTimeout)
 	eventually(t, "the lane is admitted", func() bool { return l.state(c.ID) == "loading" })
 	if pids := l.pids(c.ID); len(pids) > 0 {
-		t.Errorf("ranks %v run beside process 4242", pids)
+		t.Errorf("ranks %v started while process 4242 still uses a GPU", pids)
 	}
 	f, err := os.OpenFile(l.faultFile, os.O_APPEND|os.O_WRONLY, 0)
 	if err == nil {
@@ -450,10 +450,10 @@ func TestGPUsInUseAreNotTouched(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.Close()
-	l.await("ready, once the GPUs are free", isReady)
+	l.awaitReport("the Ready report once the GPUs are free", isReady)
 }
 
-func TestRanksRunAsTheTasksUser(t *testing.T) {
+func TestRanks_RunAsTheTasksUser(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("only root can start processes of another user")
 	}
@@ -477,7 +477,7 @@ func TestRanksRunAsTheTasksUser(t *testing.T) {
 	os.Chmod(l.stateDir, 0o711)
 	l.start(c)
 	l.admit(waitTimeout)
-	l.await("ready", isReady)
+	l.awaitReport("the Ready report", isReady)
 	for _, pid := range l.pids(c.ID) {
 		var stat unix.Stat_t
 		if err := unix.Stat("/proc/"+strconv.Itoa(pid), &stat); err != nil || int(stat.Uid) != nobody.UID {
@@ -488,7 +488,7 @@ func TestRanksRunAsTheTasksUser(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ranks := l.allPIDs(c.ID)
+	ranks := l.allProcesses(c.ID)
 	k.Signal(syscall.SIGKILL) // the parent-death signal must have survived the change of user
 	eventually(t, "the ranks are dead", func() bool { return !ranks[0].Alive() && !ranks[1].Alive() })
 }
@@ -500,11 +500,11 @@ func TestHeartbeat_IdentifiesTheNode(t *testing.T) {
 	events := make(chan plugin.Fingerprint, 1)
 	go l.driver.Fingerprint(ctx, func(f plugin.Fingerprint) { events <- f })
 	if f := <-events; f.Health != plugin.HealthHealthy {
-		t.Errorf("fingerprint %+v", f)
+		t.Errorf("fingerprint = %+v, want healthy", f)
 	}
-	eventually(t, "gangd hears of the node", func() bool {
+	eventually(t, "gangd receives the node's hello", func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		return len(l.hosts) > 0 && slices.Equal(l.hosts[0].GpuUuids, l.uuids)
+		return len(l.hellos) > 0 && slices.Equal(l.hellos[0].GpuUuids, l.uuids)
 	})
 }

@@ -18,7 +18,8 @@ import (
 )
 
 // serveEngine acts as a rank whose child runs in a separate session and ignores SIGTERM. ON_CANCEL selects its
-// reaction to a cancel: "exit", the fields of a message to send, or empty for none.
+// reaction to a cancel order: "exit" exits, an empty value ignores the order, and any other value holds the JSON
+// fields of the reply.
 func serveEngine() error {
 	engine := exec.Command("/bin/sh", "-c", "trap '' TERM HUP; echo; exec sleep 600")
 	engine.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
@@ -67,22 +68,22 @@ func TestStopTimeout_GPUsWaitForAReplyOrTheLastProcess(t *testing.T) {
 			l := newLab(t)
 			task := l.task("engine", fmt.Sprintf("processes = \"node\"\nstop_timeout = %q", c.timeout))
 			task.Env["ON_CANCEL"] = c.reaction
-			l.running(task, "")
+			l.startGang(task, "")
 			var all []process.Ref
-			eventually(t, "the rank and its engine run", func() bool { all = l.allPIDs(task.ID); return len(all) == 2 })
+			eventually(t, "the rank and its engine run", func() bool { all = l.allProcesses(task.ID); return len(all) == 2 })
 			l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Yield{Yield: &linkpb.Yield{Gang: "sea-1", Attempt: 1, WithinMillis: 1}}})
-			ended := l.await("the end", isEnded).GetEnded()
+			ended := l.awaitReport("the Ended report", isEnded).GetEnded()
 			if ended.Outcome != c.outcome || ended.Closing == (name == "answers") {
-				t.Fatalf("ended with %v", ended)
+				t.Fatalf("unexpected Ended report: %v", ended)
 			}
 			if ended.Closing {
-				l.await("that the lane closed", isClosed)
+				l.awaitReport("the Closed report", isClosed)
 				if slices.ContainsFunc(all, process.Ref.Alive) {
 					t.Errorf("one of %v outlived the lane", all)
 				}
 				return
 			}
-			env := strings.TrimSpace(l.inLane(task, "echo $GANGD_STOP_TIMEOUT_MS $GANGD_GPUS_PER_NODE $LOCAL_WORLD_SIZE"))
+			env := strings.TrimSpace(l.execInLane(task, "echo $GANGD_STOP_TIMEOUT_MS $GANGD_GPUS_PER_NODE $LOCAL_WORLD_SIZE"))
 			if env != "600000 2 1" || !all[0].Alive() || !all[1].Alive() {
 				t.Errorf("the environment is %q, or one of %v has ended", env, all)
 			}

@@ -28,7 +28,7 @@ func (l *lab) worldWritableDir(parent string, below ...string) string {
 
 func TestRunAs_LockFilesEndWithTheGang(t *testing.T) {
 	l := newLab(t)
-	l.reusableLane("")
+	l.startReusableLane("")
 	file := fmt.Sprint("/run/lock/gangd-test-", os.Getpid())
 	t.Cleanup(func() { os.Remove(file) })
 	for number := range 2 {
@@ -55,7 +55,7 @@ func TestRunAs_WritesToNoSystemDirectoryOfTheHost(t *testing.T) {
 			l.worldWritableDir("/var", "spool", "queue")
 			crashes := l.worldWritableDir("/var")
 			l.must(os.WriteFile(filepath.Join(crashes, "report"), nil, 0o644))
-			mounted := filepath.Join(crashes, "mounted") // stands in for NFS, which the search does not enter either
+			mounted := filepath.Join(crashes, "mounted") // simulates an NFS mount; the search for writable directories enters neither
 			l.must(os.Mkdir(mounted, 0o755))
 			l.must(unix.Mount("tmpfs", mounted, "tmpfs", 0, "mode=777"))
 			t.Cleanup(func() { l.must(unix.Unmount(mounted, unix.MNT_DETACH)) })
@@ -69,7 +69,7 @@ func TestRunAs_WritesToNoSystemDirectoryOfTheHost(t *testing.T) {
 
 			// The manual promises this only down to the third level. Directories that other tests create meanwhile are ignored.
 			const walk = `find /dev /run /tmp /var -maxdepth 3 -type d -writable -prune -printf '%D %i %p\n' 2>/dev/null`
-			writable := l.inLane(c, walk)
+			writable := l.execInLane(c, walk)
 			if !strings.Contains(writable, " /run/lock") {
 				t.Errorf("/run/lock is not among the writable directories:\n%s", writable)
 			}

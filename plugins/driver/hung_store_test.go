@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
-func TestHungStore_LaneClosesAndItsLogFollows(t *testing.T) {
+func TestHungStore_LaneClosesAndUploadsItsLogLater(t *testing.T) {
 	l := newLab(t)
 	id, err := blob.Identify(t.Context(), "file://"+l.blobDir)
 	if err != nil {
@@ -25,9 +25,9 @@ func TestHungStore_LaneClosesAndItsLogFollows(t *testing.T) {
 		BlobUrl: blob.WithID("file://"+l.blobDir, id), LogPrefix: "logs/",
 	}
 	l.openFor(c, run)
-	l.await("that it is ready", isReady)
+	l.awaitReport("the Ready report", isReady)
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: run}})
-	l.await("that the lane has closed", isClosed)
+	l.awaitReport("the Closed report", isClosed)
 	l.wait(c.ID)
 	l.destroy(c.ID)
 	if !spool.Pending(l.stateDir) {

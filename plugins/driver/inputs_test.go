@@ -34,24 +34,24 @@ func TestInputs_AreFetchedBeforeTheRun(t *testing.T) {
 	c := l.task("serve", "")
 	l.start(c)
 	l.admit(waitTimeout)
-	l.await("that the runner is ready", isReady)
+	l.awaitReport("the Ready report", isReady)
 	run(1)
-	artifact := l.await("the result", isResult).GetResult().Artifact
+	artifact := l.awaitReport("the result", isResult).GetResult().Artifact
 	if content, err := os.ReadFile(filepath.Join(l.blobDir, artifact.GetKey())); err != nil || string(content) != "a picture" {
 		t.Errorf("the runner found %q, %v", content, err)
 	}
-	l.await("the end", isEnded)
+	l.awaitReport("the Ended report", isEnded)
 	if err := store.Remove(t.Context(), image.Key); err != nil {
 		t.Fatal(err)
 	}
 	run(2)
-	if e := l.await("an error", isError).GetError(); e.Class != "bad_input" || e.Retryable || !strings.Contains(e.Message, "no such object") {
-		t.Errorf("it said %v", e)
+	if e := l.awaitReport("an error", isError).GetError(); e.Class != "bad_input" || e.Retryable || !strings.Contains(e.Message, "no such object") {
+		t.Errorf("unexpected error report: %v", e)
 	}
-	if ended := l.await("the end", func(r *linkpb.KeeperReport) bool { return r.GetEnded().GetAttempt() == 2 }).GetEnded(); ended.Closing {
+	if ended := l.awaitReport("the Ended report", func(r *linkpb.KeeperReport) bool { return r.GetEnded().GetAttempt() == 2 }).GetEnded(); ended.Closing {
 		t.Errorf("the lane closes: %v", ended)
 	}
 	if reported := l.output(c.ID); strings.Count(reported, "running sea-1") != 2 {
-		t.Errorf("ranks were told to run without their picture:\n%s", reported)
+		t.Errorf("the ranks were ordered to run without their input file:\n%s", reported)
 	}
 }

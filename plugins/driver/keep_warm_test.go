@@ -9,22 +9,22 @@ import (
 )
 
 func TestLane_StaysWarmAfterARefusalOrACancel(t *testing.T) {
-	for _, do := range []string{"fail", "escape", "wait"} {
-		t.Run(do, func(t *testing.T) {
+	for _, action := range []string{"fail", "escape", "wait"} {
+		t.Run(action, func(t *testing.T) {
 			l := newLab(t)
 			c := l.task("serve", "")
-			l.running(c, do)
+			l.startGang(c, action)
 			pids := l.pids(c.ID)
-			if do == "wait" {
+			if action == "wait" {
 				l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Yield{Yield: &linkpb.Yield{
 					Gang: "sea-1", Attempt: 1, WithinMillis: uint32(waitTimeout.Milliseconds()),
 				}}})
 			}
-			if ended := l.await("the end", isEnded).GetEnded(); ended.Outcome != linkpb.Outcome_OUTCOME_YIELDED || ended.Closing {
-				t.Fatalf("ended with %v", ended)
+			if ended := l.awaitReport("the Ended report", isEnded).GetEnded(); ended.Outcome != linkpb.Outcome_OUTCOME_YIELDED || ended.Closing {
+				t.Fatalf("unexpected Ended report: %v", ended)
 			}
 			l.runWith(2, `{"do":"wait"}`, "")
-			l.await("the next run", func(r *linkpb.KeeperReport) bool { return r.GetAccepted().GetAttempt() == 2 })
+			l.awaitReport("the next run", func(r *linkpb.KeeperReport) bool { return r.GetAccepted().GetAttempt() == 2 })
 			if now := l.pids(c.ID); len(now) != 2 || !slices.Equal(now, pids) {
 				t.Errorf("the ranks are %v, want %v", now, pids)
 			}

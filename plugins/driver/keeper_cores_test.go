@@ -12,7 +12,7 @@ func TestKeeper_UsesFewCoresOfALargeHost(t *testing.T) {
 	t.Setenv("GODEBUG", "schedtrace=50")
 	l := newLab(t)
 	c := l.task("serve", "")
-	l.running(c, "wait")
+	l.startGang(c, "wait")
 	eventually(t, "the keeper's runtime reports 16 cores", func() bool {
 		log, _ := os.ReadFile(l.dir(c.ID).KeeperLog())
 		return strings.Contains(string(log), " gomaxprocs=16 ")

@@ -29,30 +29,30 @@ import (
 const waitTimeout = 15 * time.Second
 
 // eventually polls condition until it is true, and fails the test on a timeout.
-func eventually(t *testing.T, what string, condition func() bool) {
+func eventually(t *testing.T, description string, condition func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(waitTimeout); !condition(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("waited %v in vain until %s", waitTimeout, what)
+			t.Fatalf("timed out after %v waiting until %s", waitTimeout, description)
 		}
 	}
 }
 
 // lab is a test node with a driver, and a fake gangd through which the test sends orders.
 type lab struct {
-	t         *testing.T
-	driver    *task.Driver
-	config    plugin.Config
-	stateDir  string
-	blobDir   string
-	faultFile string
-	weights   string
-	server    *link.Server
-	uuids     []string
+	t          *testing.T
+	driver     *task.Driver
+	config     plugin.Config
+	stateDir   string
+	blobDir    string
+	faultFile  string
+	weightsDir string
+	server     *link.Server
+	uuids      []string
 
 	mu      sync.Mutex
 	reports []*linkpb.KeeperReport
-	hosts   []*linkpb.NodeHello
+	hellos  []*linkpb.NodeHello
 }
 
 func newLab(t *testing.T, settings ...string) *lab {
@@ -62,7 +62,7 @@ func newLab(t *testing.T, settings ...string) *lab {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(stateDir) })
-	l := &lab{t: t, stateDir: stateDir, blobDir: t.TempDir(), weights: t.TempDir(), faultFile: filepath.Join(t.TempDir(), "faults")}
+	l := &lab{t: t, stateDir: stateDir, blobDir: t.TempDir(), weightsDir: t.TempDir(), faultFile: filepath.Join(t.TempDir(), "faults")}
 	l.server = link.NewServer(hclog.NewNullLogger(), l.observe, link.Guard{})
 	l.server.SetLeader(true, "", gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 5}})
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -85,7 +85,7 @@ func newLab(t *testing.T, settings ...string) *lab {
 		fault_file = %q
 		weights_dir = %q
 		%s
-	`, stateDir, listener.Addr(), l.faultFile, l.weights, strings.Join(settings, "\n")))
+	`, stateDir, listener.Addr(), l.faultFile, l.weightsDir, strings.Join(settings, "\n")))
 	if err := l.driver.SetConfig(l.config); err != nil {
 		t.Fatal(err)
 	}
@@ -110,12 +110,12 @@ func (l *lab) observe(e link.Event) {
 	case link.KeeperReported:
 		l.reports = append(l.reports, e.Report)
 	case link.DriverHello:
-		l.hosts = append(l.hosts, e.Hello)
+		l.hellos = append(l.hellos, e.Hello)
 	}
 }
 
-// find returns the first report for which match is true.
-func (l *lab) find(match func(*linkpb.KeeperReport) bool) *linkpb.KeeperReport {
+// findReport returns the first report for which match is true, or nil.
+func (l *lab) findReport(match func(*linkpb.KeeperReport) bool) *linkpb.KeeperReport {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, r := range l.reports {
@@ -126,10 +126,11 @@ func (l *lab) find(match func(*linkpb.KeeperReport) bool) *linkpb.KeeperReport {
 	return nil
 }
 
-func (l *lab) await(what string, match func(*linkpb.KeeperReport) bool) *linkpb.KeeperReport {
+// awaitReport waits for a report for which match is true, and returns it. description names that report in the failure message.
+func (l *lab) awaitReport(description string, match func(*linkpb.KeeperReport) bool) *linkpb.KeeperReport {
 	l.t.Helper()
-	eventually(l.t, "gangd hears "+what, func() bool { return l.find(match) != nil })
-	return l.find(match)
+	eventually(l.t, "gangd receives "+description, func() bool { return l.findReport(match) != nil })
+	return l.findReport(match)
 }
 
 func isAdmit(r *linkpb.KeeperReport) bool    { return r.GetAdmit() != nil }
@@ -142,21 +143,22 @@ func isClosed(r *linkpb.KeeperReport) bool   { return r.GetClosed() != nil }
 // order sends an order to the lane.
 func (l *lab) order(o *linkpb.KeeperOrder) {
 	l.t.Helper()
-	eventually(l.t, "the keeper's stream takes an order", func() bool { return l.server.Send(link.Keeper{Lane: "lane-1", Allocation: "alloc-1"}, o) })
+	eventually(l.t, "the order is sent to the keeper", func() bool { return l.server.Send(link.Keeper{Lane: "lane-1", Allocation: "alloc-1"}, o) })
 }
 
 func (l *lab) admit(lease time.Duration) {
 	l.t.Helper()
-	l.await("a request to be admitted", isAdmit)
+	l.awaitReport("the admission request", isAdmit)
 	admitted := &linkpb.Admitted{LeaseMillis: uint32(lease.Milliseconds()), OpenedFor: &linkpb.Run{Gang: "sea-1", Attempt: 1}}
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Admitted{Admitted: admitted}})
 }
 
-func (l *lab) run(do string) {
+// run orders the first attempt of the gang sea-1. action selects what the test runner does (see testProgram.Run).
+func (l *lab) run(action string) {
 	l.t.Helper()
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: &linkpb.Run{
 		Gang: "sea-1", Attempt: 1, World: 2, Peers: []string{"127.0.0.1", "127.0.0.1"},
-		Params: []byte(`{"do":"` + do + `"}`), BlobUrl: "file://" + l.blobDir,
+		Params: []byte(`{"do":"` + action + `"}`), BlobUrl: "file://" + l.blobDir,
 	}}})
 }
 
@@ -164,8 +166,9 @@ func (l *lab) cancel() {
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Cancel{Cancel: &linkpb.Cancel{Gang: "sea-1", Attempt: 1, Reason: "by its user"}}})
 }
 
-// task returns a task with two GPUs, whose runner has the given behavior (see runTestRunner).
-func (l *lab) task(behavior, more string) plugin.TaskConfig {
+// task returns a task with two GPUs, whose runner has the given behavior (see runTestRunner). extraConfig is appended
+// to the task's config block.
+func (l *lab) task(behavior, extraConfig string) plugin.TaskConfig {
 	l.t.Helper()
 	allocDir := l.t.TempDir()
 	os.Chmod(allocDir, 0o755)
@@ -180,7 +183,7 @@ func (l *lab) task(behavior, more string) plugin.TaskConfig {
 		command = %q
 		args = ["runner", %q]
 		%s
-	`, self, behavior, more))
+	`, self, behavior, extraConfig))
 	t := plugin.TaskConfig{
 		// Cgroups are named after the task, and are global to the machine. The PID keeps concurrent test runs apart.
 		ID: fmt.Sprintf("%d/member/%s", os.Getpid(), behavior), AllocID: "alloc-1", Name: "member", JobID: "job-1", NodeID: "node-1",
@@ -219,15 +222,15 @@ func (l *lab) destroy(id string) {
 		l.t.Errorf("destroy: %v", err)
 	}
 	if left, err := process.WithEnv(lane.EnvDir + "=" + string(dir)); err != nil || len(left) > 0 {
-		l.t.Errorf("left processes %v, %v", left, err)
+		l.t.Errorf("processes remain after DestroyTask: %v, %v", left, err)
 	}
 	if _, err := os.Stat(string(dir)); err == nil {
-		l.t.Errorf("left %s", dir)
+		l.t.Errorf("directory %s remains after DestroyTask", dir)
 	}
 	if keeperErr == nil {
 		for _, group := range []string{k.Group.Base, k.Group.V2, k.Group.Memory} {
 			if _, err := os.Stat(group); group != "" && err == nil {
-				l.t.Errorf("left control group %s", group)
+				l.t.Errorf("cgroup %s remains after DestroyTask", group)
 			}
 		}
 	}
@@ -252,8 +255,8 @@ func (l *lab) pids(id string) []int {
 	return reply.Status.PIDs
 }
 
-// allPIDs returns the processes that have the lane's variable in their environment: the ranks and their descendants.
-func (l *lab) allPIDs(id string) []process.Ref {
+// allProcesses returns the processes that have the lane's variable in their environment: the ranks and their descendants.
+func (l *lab) allProcesses(id string) []process.Ref {
 	found, err := process.WithEnv(lane.EnvDir + "=" + string(l.dir(id)))
 	if err != nil {
 		l.t.Fatal(err)
@@ -272,19 +275,19 @@ func (l *lab) wait(id string) plugin.ExitResult {
 	return exit
 }
 
-// running starts a lane, admits it, and starts its gang.
-func (l *lab) running(t plugin.TaskConfig, do string) plugin.Started {
+// startGang starts a lane, admits it, and starts its gang. action selects what the test runner does (see testProgram.Run).
+func (l *lab) startGang(t plugin.TaskConfig, action string) plugin.Started {
 	l.t.Helper()
 	started := l.start(t)
 	l.admit(waitTimeout)
-	l.await("that the runner is ready", isReady)
-	l.run(do)
-	l.await("that the run began", isAccepted)
+	l.awaitReport("the Ready report", isReady)
+	l.run(action)
+	l.awaitReport("the Accepted report", isAccepted)
 	return started
 }
 
-// events collects the task events that `nomad alloc status` would show.
-func (l *lab) events() func() string {
+// collectEvents collects the task events that `nomad alloc status` would show.
+func (l *lab) collectEvents() func() string {
 	var mu sync.Mutex
 	var all []string
 	ctx, cancel := context.WithCancel(context.Background())
@@ -312,31 +315,31 @@ func writeJSON(t *testing.T, path string, value any) {
 	}
 }
 
-// reader reads a FIFO into memory until it is closed, as Nomad's log collector does.
-type reader struct {
+// fifoReader reads a FIFO into memory until it is closed, as Nomad's log collector does.
+type fifoReader struct {
 	file *os.File
 	mu   sync.Mutex
 	text strings.Builder
 }
 
-func openReader(t *testing.T, path string) *reader {
+func openFIFOReader(t *testing.T, path string) *fifoReader {
 	t.Helper()
 	file, err := os.OpenFile(path, os.O_RDONLY, 0) // blocks until the FIFO has a writer
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &reader{file: file}
+	r := &fifoReader{file: file}
 	go io.Copy(r, file)
 	return r
 }
 
-func (r *reader) Write(p []byte) (int, error) {
+func (r *fifoReader) Write(p []byte) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.text.Write(p)
 }
 
-func (r *reader) String() string {
+func (r *fifoReader) String() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.text.String()

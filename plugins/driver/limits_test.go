@@ -24,16 +24,16 @@ type nomadCgroups struct {
 	share, reserve string
 	// cpu is the parent cgroup, in the cpu controller's hierarchy, of the tasks without reserved cores.
 	cpu string
-	// first and last are cores of this machine.
-	first, last string
+	// firstCore and lastCore are the lowest and the highest core that the test may use.
+	firstCore, lastCore string
 }
 
 func newNomadCgroups(l *lab) nomadCgroups {
 	cores := process.UsableCPUs()
 	name := fmt.Sprint("gangd-test-", os.Getpid())
 	n := nomadCgroups{l: l, v2: cgroup.Detect().Mode() == cgroup.ModeUnified}
-	n.first = strconv.Itoa(cores.List()[0])
-	n.last = strconv.Itoa(cores.List()[cores.Size()-1])
+	n.firstCore = strconv.Itoa(cores.List()[0])
+	n.lastCore = strconv.Itoa(cores.List()[cores.Size()-1])
 	top := filepath.Join("/sys/fs/cgroup/cpuset", name)
 	n.cpu = filepath.Join("/sys/fs/cgroup/cpu", name)
 	if n.v2 {
@@ -104,11 +104,11 @@ func cpuTicks(pids ...int) (sum int) {
 func TestLimits_ReservedCores(t *testing.T) {
 	l := newLab(t)
 	n := newNomadCgroups(l)
-	c := l.script("cores", "exec sleep 600")
-	c.Resources.Linux = n.resources(2000, n.last)
-	l.running(c, "")
-	if got := coresOf(l.pids(c.ID)[0]); got != n.last {
-		t.Errorf("the rank runs on the cores %s, and reserved %s", got, n.last)
+	c := l.wrappedScriptTask("cores", "exec sleep 600")
+	c.Resources.Linux = n.resources(2000, n.lastCore)
+	l.startGang(c, "")
+	if got := coresOf(l.pids(c.ID)[0]); got != n.lastCore {
+		t.Errorf("the rank runs on cores %s, want the reserved core %s", got, n.lastCore)
 	}
 }
 
@@ -117,43 +117,43 @@ func TestLimits_SharedCores(t *testing.T) {
 	const spin = "while :; do :; done"
 	l := newLab(t)
 	n := newNomadCgroups(l)
-	c := l.shell("spin", spin, "")
+	c := l.shellTask("spin", spin, "")
 	c.Resources.Linux = n.resources(256, "")
-	l.running(c, "")
+	l.startGang(c, "")
 	ranks := l.pids(c.ID)
-	n.set(n.share, "cpuset.cpus", n.first) // as when another task reserves the rest
-	eventually(t, "the ranks leave the reserved cores", func() bool { return coresOf(ranks[0]) == n.first })
+	n.set(n.share, "cpuset.cpus", n.firstCore) // simulates another task that reserves the remaining cores
+	eventually(t, "the ranks leave the reserved cores", func() bool { return coresOf(ranks[0]) == n.firstCore })
 
-	neighbour := exec.Command("sh", "-c", spin)
-	l.must(neighbour.Start())
-	defer neighbour.Wait()
-	defer neighbour.Process.Kill()
-	pid := neighbour.Process.Pid
+	neighbor := exec.Command("sh", "-c", spin)
+	l.must(neighbor.Start())
+	defer neighbor.Wait()
+	defer neighbor.Process.Kill()
+	pid := neighbor.Process.Pid
 	n.set(n.mkdir(filepath.Join(n.cpu, "exec")), "cgroup.procs", strconv.Itoa(pid)) // a new cgroup has 1024 shares by default
 	if !n.v2 {
 		n.set(n.share, "cgroup.procs", strconv.Itoa(pid))
 	}
 	ours, theirs := cpuTicks(ranks...), cpuTicks(pid)
-	eventually(t, "the neighbour has run", func() bool { return cpuTicks(pid) >= theirs+40 })
+	eventually(t, "the neighbor has run", func() bool { return cpuTicks(pid) >= theirs+40 })
 	ours, theirs = cpuTicks(ranks...)-ours, cpuTicks(pid)-theirs
 	if ours < theirs/10 || ours > theirs*2/3 {
-		t.Errorf("the lane ran for %d ticks while its neighbour ran for %d", ours, theirs)
+		t.Errorf("the lane ran for %d ticks while its neighbor ran for %d", ours, theirs)
 	}
 }
 
-func TestLimits_ProcessesFailWithTheSetting(t *testing.T) {
+func TestLimits_ProcessLimitErrorNamesTheSetting(t *testing.T) {
 	l := newLab(t, "max_processes_per_gpu = 10")
-	l.running(l.script("forks", `for i in $(seq 30); do sleep 600 & done; wait`), "")
+	l.startGang(l.wrappedScriptTask("forks", `for i in $(seq 30); do sleep 600 & done; wait`), "")
 	const want = "limit of 20 processes and threads, set by the driver plugin's max_processes_per_gpu"
-	if ended := l.await("the end", isEnded).GetEnded(); !strings.Contains(ended.Message, want) {
-		t.Errorf("ended with %v", ended)
+	if ended := l.awaitReport("the Ended report", isEnded).GetEnded(); !strings.Contains(ended.Message, want) {
+		t.Errorf("unexpected Ended report: %v", ended)
 	}
 }
 
 func TestLimits_KeeperWorksAtTheProcessLimit(t *testing.T) {
 	l := newLab(t, "max_processes_per_gpu = 10")
-	c := l.shell("full", `exec bash -c 'while :; do sleep 600 & done'`, `kill_grace = "100ms"`) // bash retries a fork
-	l.running(c, "")
+	c := l.shellTask("full", `exec bash -c 'while :; do sleep 600 & done'`, `kill_grace = "100ms"`) // bash retries a fork
+	l.startGang(c, "")
 	k, err := l.dir(c.ID).Keeper()
 	l.must(err)
 	eventually(t, "a fork is refused", func() bool { return k.Group.RefusedForks() > 0 })
@@ -161,15 +161,15 @@ func TestLimits_KeeperWorksAtTheProcessLimit(t *testing.T) {
 		t.Errorf("the lane has %d processes: %v", len(pids), err)
 	}
 	l.cancel()
-	if ended := l.await("the end", isEnded).GetEnded(); !ended.ProcessesGone {
-		t.Errorf("ended with %v", ended)
+	if ended := l.awaitReport("the Ended report", isEnded).GetEnded(); !ended.ProcessesGone {
+		t.Errorf("unexpected Ended report: %v", ended)
 	}
 }
 
-// On a machine with swap, TestOOMKillBelowALauncherIsReported shows the effect.
+// On a machine with swap, TestLane_ReportsOOMKillBelowALauncher shows the effect of this limit.
 func TestLimits_NoSwap(t *testing.T) {
 	l := newLab(t)
-	c := l.script("swap", "exec sleep 600")
+	c := l.wrappedScriptTask("swap", "exec sleep 600")
 	l.start(c)
 	k, err := l.dir(c.ID).Keeper()
 	l.must(err)
@@ -180,9 +180,9 @@ func TestLimits_NoSwap(t *testing.T) {
 
 func TestLimits_MissingCgroupIsReported(t *testing.T) {
 	l := newLab(t)
-	events := l.events()
-	c := l.script("missing", "exec sleep 600")
+	events := l.collectEvents()
+	c := l.wrappedScriptTask("missing", "exec sleep 600")
 	c.Resources.Linux.CPUSetCgroup = "/sys/fs/cgroup/no/such/task"
-	l.running(c, "")
+	l.startGang(c, "")
 	eventually(t, "Nomad shows the missing limit", func() bool { return strings.Contains(events(), "without some of its limits: limit cores") })
 }

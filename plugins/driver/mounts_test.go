@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin/plugintest"
 )
 
-func TestVolumesAreMountedForTheLaneAlone(t *testing.T) {
+func TestVolumes_AreMountedOnlyInTheLane(t *testing.T) {
 	l := newLab(t)
 	tools := t.TempDir()
 	data := t.TempDir()
@@ -27,9 +27,9 @@ func TestVolumesAreMountedForTheLaneAlone(t *testing.T) {
 		{HostPath: filepath.Join(tools, "run"), TaskPath: "single"},
 		{HostPath: data, TaskPath: target, Propagation: "host-to-task"},
 	}
-	l.running(c, "")
-	if ended := l.await("the end", isEnded).GetEnded(); ended.Outcome != linkpb.Outcome_OUTCOME_SUCCEEDED {
-		t.Fatalf("ended with %v", ended)
+	l.startGang(c, "")
+	if ended := l.awaitReport("the Ended report", isEnded).GetEnded(); ended.Outcome != linkpb.Outcome_OUTCOME_SUCCEEDED {
+		t.Fatalf("unexpected Ended report: %v", ended)
 	}
 	if copied, err := os.ReadFile(filepath.Join(data, "copy-1")); string(copied) != script {
 		t.Errorf("the volume has %q: %v", copied, err)

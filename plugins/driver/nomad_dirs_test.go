@@ -18,27 +18,28 @@ import (
 	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
-// withTenantCode runs a test for both kinds of lane that run tenants' code. open starts the lane.
+// withTenantCode runs a test for both kinds of lane that run tenants' code: with run_as, and with a fixed user. The
+// test calls open to start the lane.
 func withTenantCode(t *testing.T, test func(l *lab, task *plugin.TaskConfig, open func())) {
 	for name, c := range map[string]struct{ config, user, runAs string }{
-		"run_as":     {config: runAsTenant, runAs: ids(acmeID)},
+		"run_as":     {config: runAsTenant, runAs: userSpec(acmeID)},
 		"fixed user": {config: `allow_overrides = ["args"]`, user: "nobody"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := newLab(t)
-			task := l.shell("nomad-dirs", "true", c.config)
+			task := l.shellTask("nomad-dirs", "true", c.config)
 			task.User = c.user
-			l.startNomad(task, "first")
+			l.simulateNomadStart(task, "first")
 			test(l, &task, func() {
 				l.openFor(task, l.tenantRun(c.runAs))
-				l.await("that the lane is ready", isReady)
+				l.awaitReport("the Ready report", isReady)
 			})
 		})
 	}
 }
 
-// startNomad changes a task's files as a Nomad client does when it starts.
-func (l *lab) startNomad(task plugin.TaskConfig, token string) {
+// simulateNomadStart changes a task's files as a Nomad client does when it starts.
+func (l *lab) simulateNomadStart(task plugin.TaskConfig, token string) {
 	for _, name := range []string{"../alloc", "../alloc/logs", "../alloc/data", "../alloc/tmp", ".", "local", "tmp", "secrets", "private"} {
 		dir := filepath.Join(task.TaskDir(), name)
 		l.must(errors.Join(os.MkdirAll(dir, 0o777), os.Chmod(dir, 0o777), os.Chown(dir, 65534, 65534)))
@@ -68,16 +69,16 @@ func (l *lab) requireUnchanged(f func(), paths ...string) {
 
 func TestTenantCode_CannotAlterNomadsDirectories(t *testing.T) {
 	withTenantCode(t, func(l *lab, task *plugin.TaskConfig, open func()) {
-		other := l.reachable(l.task("other", ""))
+		other := l.withNomadPermissions(l.task("other", ""))
 		l.must(os.WriteFile(task.AllocDir+"/alloc/logs/log", nil, 0o644))
 		open()
-		l.startNomad(*task, "renewed")
+		l.simulateNomadStart(*task, "renewed")
 		l.requireInLane(*task,
 			"! mv ../alloc/logs old && ! touch ../alloc/logs/new",
 			"! touch "+other.TaskDir()+"/local/new",
 			`grep renewed secrets/nomad_token && test "$(ls ../alloc/logs)" = log`,
 			"rmdir tmp && touch local/own secrets/own && rm secrets/own",
-			"for d in . tmp data; do ln local/own ../alloc/$d || exit; done", // like rename, this needs one mount
+			"for d in . tmp data; do ln local/own ../alloc/$d || exit; done", // a hard link, like a rename, works only within one mount
 		)
 		if allocdir.CanShare() { // `nomad alloc fs` must see the file
 			_, err := os.Stat(task.AllocDir + "/alloc/data/own")
@@ -127,7 +128,7 @@ func TestTenantCode_InheritsNoDescriptor(t *testing.T) {
 	})
 }
 
-// Ubuntu 20.04 mounts cgroup v2 beside v1, but its kernel cannot start processes there.
+// Ubuntu 20.04 mounts cgroup v2 beside v1, but its kernel cannot start a process directly in a v2 cgroup.
 func TestTenantCode_HasAllLimits(t *testing.T) {
 	withTenantCode(t, func(l *lab, task *plugin.TaskConfig, open func()) {
 		open()
@@ -149,7 +150,7 @@ func TestTenantCode_NomadFollowsNoLinks(t *testing.T) {
 		l.t.Cleanup(func() { _ = unix.Unmount(task.TaskDir()+"/secrets", unix.MNT_DETACH) }) // the driver may have unmounted it already
 		outside := l.hostDir()
 		open()
-		l.startNomad(*task, "renewed")
+		l.simulateNomadStart(*task, "renewed")
 		for _, name := range names {
 			l.requireInLane(*task, fmt.Sprintf("rm -rf %s && ln -s %s %[1]s && ls %[1]s/", name, outside))
 		}
@@ -185,12 +186,12 @@ func TestTenantCode_FailedStartLeavesNoMount(t *testing.T) {
 
 func TestTenantCode_OutputOutlastsAKilledKeeper(t *testing.T) {
 	l := newLab(t)
-	task := l.shell("killed", `echo weights >"$GANGD_OUTPUT_DIR/model"; exec sleep 600`, runAsTenant)
-	l.runFor(task, l.tenantRun(ids(acmeID)))
+	task := l.shellTask("killed", `echo weights >"$GANGD_OUTPUT_DIR/model"; exec sleep 600`, runAsTenant)
+	l.runFor(task, l.tenantRun(userSpec(acmeID)))
 	hasModel := func(dir string) bool {
 		return slices.ContainsFunc(regularFiles(dir), func(path string) bool { return strings.HasSuffix(path, "/model") })
 	}
-	eventually(t, "the output", func() bool { return hasModel(task.AllocDir) })
+	eventually(t, "the output file exists", func() bool { return hasModel(task.AllocDir) })
 	keeper, err := l.dir(task.ID).Keeper()
 	l.must(err)
 	l.must(keeper.Signal(syscall.SIGKILL))
@@ -241,16 +242,16 @@ func TestFixedUser_CannotUseItsOtherProcesses(t *testing.T) {
 	outside.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 	l.must(outside.Start())
 	t.Cleanup(func() { _ = outside.Wait() })
-	task := l.shell("shared-user", "true", `allow_overrides = ["args"]`)
+	task := l.shellTask("shared-user", "true", `allow_overrides = ["args"]`)
 	task.User = "nobody"
 	l.openFor(task, l.tenantRun(""))
-	l.await("that the lane is ready", isReady)
+	l.awaitReport("the Ready report", isReady)
 
-	want := "/" // only the root of its own process
+	want := "/" // the lane reaches only the root directory of its own process
 	if abi, _, _ := unix.Syscall(unix.SYS_LANDLOCK_CREATE_RULESET, 0, 0, unix.LANDLOCK_CREATE_RULESET_VERSION); int(abi) < 4 {
 		want = "/\n/"
 	}
-	if got := l.inLane(task, fmt.Sprintf("readlink /proc/$$/root /proc/%d/root; true", outside.Process.Pid)); got != want {
+	if got := l.execInLane(task, fmt.Sprintf("readlink /proc/$$/root /proc/%d/root; true", outside.Process.Pid)); got != want {
 		t.Errorf("the lane reaches the roots %q, want %q", got, want)
 	}
 }

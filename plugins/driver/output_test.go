@@ -42,7 +42,7 @@ func (l *lab) fetchOutput(id string) (deliverytest.Files, ganginfo.OutputListing
 	return deliverytest.Fetch(l.t, store, &gang.Record{ID: gang.ID(id), Attempt: 1})
 }
 
-func (l *lab) wantOutput(id string, want deliverytest.Files) {
+func (l *lab) requireOutput(id string, want deliverytest.Files) {
 	l.t.Helper()
 	if got, listing := l.fetchOutput(id); !maps.Equal(got, want) || listing.Warnings != nil || listing.UploadingUntil != 0 {
 		l.t.Errorf("%s: got %q with the warnings %q, want %q", id, got, listing.Warnings, want)
@@ -54,7 +54,7 @@ func (l *lab) runToEnd(run *linkpb.Run) *linkpb.Ended {
 	l.t.Helper()
 	run.KeepFinalCheckpoint = true
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: run}})
-	return l.await("the end", func(r *linkpb.KeeperReport) bool { return r.GetEnded().GetGang() == run.Gang }).GetEnded()
+	return l.awaitReport("the Ended report", func(r *linkpb.KeeperReport) bool { return r.GetEnded().GetGang() == run.Gang }).GetEnded()
 }
 
 // runJob runs the first member of a tenant's Nomad job with templates and MPI. Its lane has a volume, tokens,
@@ -63,10 +63,10 @@ func (l *lab) runJob(job gang.Jobspec, script string) *linkpb.Ended {
 	l.t.Helper()
 	volume := l.hostDir()
 	l.must(errors.Join(os.Chmod(volume, 0o777), os.WriteFile(volume+"/data", []byte("secret"), 0o666)))
-	c := l.shell("job", "false", runAsTenant+"\nprocesses = \"node\"\nallow_overrides = [\"args\", \"command\", \"env\", \"files\"]")
+	c := l.shellTask("job", "false", runAsTenant+"\nprocesses = \"node\"\nallow_overrides = [\"args\", \"command\", \"env\", \"files\"]")
 	c.Mounts = []plugin.TaskMount{{HostPath: volume, TaskPath: "mnt/volume"}}
 	c.Env["NOMAD_TASK_DIR"] = c.TaskDir() + "/local"
-	l.startNomad(c, "secret")
+	l.simulateNomadStart(c, "secret")
 	l.must(os.WriteFile(c.TaskDir()+"/local/of-root", []byte("secret"), 0o600))
 	l.must(os.WriteFile(c.TaskDir()+"/local/of-nomad", []byte("given"), 0o644))
 	l.must(os.Chown(c.TaskDir()+"/local/of-nomad", 65534, 65534))
@@ -74,18 +74,18 @@ func (l *lab) runJob(job gang.Jobspec, script string) *linkpb.Ended {
 	for _, name := range []string{"local/conf/job", "tmp/job", "secrets/job"} {
 		job.Files = append(job.Files, gang.JobspecFile{Destination: name, Mode: 0o644, Data: "secret"})
 	}
-	run := l.tenantRun(ids(acmeID))
+	run := l.tenantRun(userSpec(acmeID))
 	run.SingleUse = true
 	run.World = 4
 	run.Peers = append(run.Peers, run.Peers...)
 	script = "cd $NOMAD_TASK_DIR/..; out=$GANGD_OUTPUT_DIR; " + script
 	run.Overrides = gang.Encode(gang.Overrides{Args: []string{"-ec", script}, Jobspec: &job})
 	l.openFor(c, run)
-	l.await("that the lane is ready", isReady)
+	l.awaitReport("the Ready report", isReady)
 	return l.runToEnd(run)
 }
 
-func TestOutput_HasNewFilesWhereverAndHoweverTheProgramEnds(t *testing.T) {
+func TestOutput_HasAllNewFilesAfterAnyKindOfExit(t *testing.T) {
 	const script = `printf 1 >$out/a; printf 2 >in-task; mkdir -p ~/runs/empty; printf 3 >~/runs/b; printf 4 >local/conf/c
 		printf 5 >$GANGD_FILES_DIR/d; printf 6 >$GANGD_FILES_DIR/../e; printf 7 >mnt/volume/f; printf 8 >$TMPDIR/g; printf 9 >~/.netrc
 		mkdir $out/.cache ~/runs/__pycache__; printf 10 >$out/.cache/h; touch ~/runs/__pycache__/i
@@ -99,9 +99,9 @@ func TestOutput_HasNewFilesWhereverAndHoweverTheProgramEnds(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			l := newLab(t)
 			if ended := l.runJob(gang.Jobspec{}, script+c.end); !ended.GetUploading() {
-				t.Errorf("ended: %v", ended)
+				t.Errorf("unexpected Ended report: %v", ended)
 			}
-			l.wantOutput("sea-1", deliverytest.Files{
+			l.requireOutput("sea-1", deliverytest.Files{
 				"a": "1", "in-task": "2", "runs/empty/": "", "runs/b": "3", "conf/c": "4", "d": "5", "e": "6", ".cache/h": "10", c.state: "11",
 				"checkpoint.zip": "12", "j": "13",
 			})
@@ -112,29 +112,29 @@ func TestOutput_HasNewFilesWhereverAndHoweverTheProgramEnds(t *testing.T) {
 func TestOutput_IsEmptyIfAJobWritesNothing(t *testing.T) {
 	l := newLab(t)
 	if ended := l.runJob(gang.Jobspec{}, "test -x $GANGD_RSH; cat $GANGD_HOSTFILE local/conf/job mnt/volume/data"); ended.GetOutcome() != linkpb.Outcome_OUTCOME_SUCCEEDED || ended.GetUploading() {
-		t.Errorf("ended: %v", ended)
+		t.Errorf("unexpected Ended report: %v", ended)
 	}
-	l.wantOutput("sea-1", nil)
+	l.requireOutput("sea-1", nil)
 }
 
 func TestOutput_OfAChrootJobHasNoMountPoints(t *testing.T) {
 	l := newLab(t)
 	l.runJob(gang.Jobspec{Chroot: true}, "printf 1 >/local/a; ln -s /local/a $out/b; printf 2 >/alloc/data/c")
-	l.wantOutput("sea-1", deliverytest.Files{"a": "1", "b": "1", "c": "2"})
+	l.requireOutput("sea-1", deliverytest.Files{"a": "1", "b": "1", "c": "2"})
 }
 
 // If the program runs as root, file ownership does not distinguish its files from the keeper's, as it does for a tenant.
 func TestOutput_IsEmptyIfRootWritesNothing(t *testing.T) {
 	l := newLab(t)
-	c := l.shell("root", "cat $GANGD_HOSTFILE", `processes = "node"`)
+	c := l.shellTask("root", "cat $GANGD_HOSTFILE", `processes = "node"`)
 	c.Mounts = []plugin.TaskMount{{HostPath: l.hostDir(), TaskPath: "mnt/volume"}, {HostPath: l.hostDir(), TaskPath: "local/a/b"}}
 	run := l.tenantRun("")
 	l.openFor(c, run)
-	l.await("that the lane is ready", isReady)
+	l.awaitReport("the Ready report", isReady)
 	if ended := l.runToEnd(run); ended.GetOutcome() != linkpb.Outcome_OUTCOME_SUCCEEDED || ended.GetUploading() {
-		t.Errorf("ended: %v", ended)
+		t.Errorf("unexpected Ended report: %v", ended)
 	}
-	l.wantOutput("sea-1", nil)
+	l.requireOutput("sea-1", nil)
 }
 
 func TestOutput_LinksDeliverFilesAndCachesOfTheLane(t *testing.T) {
@@ -169,7 +169,7 @@ func TestOutput_LinksAndRenamesCannotLeakTheLanesFiles(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			l := newLab(t)
 			if ended := l.runJob(gang.Jobspec{}, script+"; printf 1 >$out/result"); ended.GetOutcome() != linkpb.Outcome_OUTCOME_SUCCEEDED {
-				t.Fatalf("ended: %v", ended)
+				t.Fatalf("unexpected Ended report: %v", ended)
 			}
 			got, _ := l.fetchOutput("sea-1")
 			for name, content := range got {
@@ -178,7 +178,7 @@ func TestOutput_LinksAndRenamesCannotLeakTheLanesFiles(t *testing.T) {
 				}
 			}
 			if got["result"] != "1" {
-				t.Errorf("got %q", got)
+				t.Errorf("got output %q, want it to contain the result file", got)
 			}
 		})
 	}
@@ -187,38 +187,38 @@ func TestOutput_LinksAndRenamesCannotLeakTheLanesFiles(t *testing.T) {
 // Nothing is uploaded until all gangs have run.
 func TestOutput_OfAWarmLaneBelongsToTheGangThatWroteIt(t *testing.T) {
 	l := newLab(t)
-	c := l.shell("warm", `[ $GANGD_GANG_ID = idle ] && exit
+	c := l.shellTask("warm", `[ $GANGD_GANG_ID = idle ] && exit
 		printf $GANGD_GANG_ID | tee $GANGD_GANG_ID local/home >>local/history`, `processes = "node"`)
 	l.must(os.WriteFile(filepath.Join(c.TaskDir(), "local/history"), nil, 0o644))
 	l.openFor(c, l.tenantRun(""))
-	l.await("that the lane is ready", isReady)
+	l.awaitReport("the Ready report", isReady)
 	for _, id := range []string{"a", "idle", "b"} {
 		run := l.tenantRun("")
 		run.Gang = id
 		l.runToEnd(run)
 	}
-	l.wantOutput("a", deliverytest.Files{"a": "a", "home": "a"})
-	l.wantOutput("idle", nil)
-	l.wantOutput("b", deliverytest.Files{"b": "b", "home": "b"}) // the file history belongs to the template
+	l.requireOutput("a", deliverytest.Files{"a": "a", "home": "a"})
+	l.requireOutput("idle", nil)
+	l.requireOutput("b", deliverytest.Files{"b": "b", "home": "b"}) // the file history belongs to the template
 }
 
 func TestExit_IsReportedAfterItsLaneIsGone(t *testing.T) {
 	l := newLab(t)
-	c := l.shell("exits", "exit 7", `processes = "node"`)
-	l.running(c, "")
+	c := l.shellTask("exits", "exit 7", `processes = "node"`)
+	l.startGang(c, "")
 	l.wait(c.ID)
 	l.destroy(c.ID)
 	if exits := spool.Exits(l.stateDir, []string{"lane-1"}); exits != nil {
-		t.Errorf("a live lane reports for itself, but got %v", exits)
+		t.Errorf("got recorded exits %v, want none for a live lane", exits)
 	}
 
 	l.must(os.RemoveAll(l.stateDir)) // as a reboot does
 	go l.driver.Fingerprint(t.Context(), func(plugin.Fingerprint) {})
 	var exits []*linkpb.RecordedExit
-	eventually(t, "the node's hello", func() bool {
+	eventually(t, "the node's hello reports the exit", func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		for _, hello := range l.hosts {
+		for _, hello := range l.hellos {
 			exits = hello.GetExits()
 		}
 		return len(exits) > 0
@@ -230,6 +230,6 @@ func TestExit_IsReportedAfterItsLaneIsGone(t *testing.T) {
 		ended = ended || isEnded(report)
 	}
 	if code != 7 || !ended || exits[0].GetAllocation() != "alloc-1" || exits[0].GetFailedMillis() == 0 {
-		t.Errorf("got %v", exits)
+		t.Errorf("got recorded exits %v, want exit code 7 of alloc-1", exits)
 	}
 }

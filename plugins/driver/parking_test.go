@@ -17,7 +17,7 @@ import (
 
 const behindLauncher = `launcher = ["/usr/bin/env"]`
 
-// parkingLab has a lane whose memory budget fits two of the models a, b and c.
+// parkingLab is a lab with a lane whose memory budget fits two of the models a, b and c.
 type parkingLab struct {
 	*lab
 	task  plugin.TaskConfig
@@ -29,7 +29,7 @@ type parkingLab struct {
 func newParkingLab(t *testing.T, config string) *parkingLab {
 	l := &parkingLab{lab: newLab(t), pins: make(map[string][]*linkpb.Pin)}
 	var err error
-	l.cache, err = cache.Open(l.weights, 0)
+	l.cache, err = cache.Open(l.weightsDir, 0)
 	l.must(err)
 	t.Cleanup(func() { l.cache.Close() })
 	for _, model := range []string{"a", "b", "c"} {
@@ -37,7 +37,7 @@ func newParkingLab(t *testing.T, config string) *parkingLab {
 	}
 	l.task = l.lab.task("parking", config)
 	if strings.Contains(config, runAsTenant) {
-		l.runAs = ids(acmeID)
+		l.runAs = userSpec(acmeID)
 	}
 	return l
 }
@@ -74,9 +74,9 @@ func (l *parkingLab) open() {
 
 func (l *parkingLab) awaitReady(model string) *linkpb.LaneReady {
 	l.t.Helper()
-	r := l.await("that "+model+" is ready", func(r *linkpb.KeeperReport) bool { return isReady(r) || isClosed(r) })
+	r := l.awaitReport("the Ready report for model "+model, func(r *linkpb.KeeperReport) bool { return isReady(r) || isClosed(r) })
 	if r.GetReady().GetModel() != model || r.GetReady().GetModelDigest() != "weights of "+model {
-		l.t.Fatalf("got %v, want model %s; the switch failed with %v", r, model, l.find(isSwitchFailed))
+		l.t.Fatalf("got %v, want model %s; the switch failed with %v", r, model, l.findReport(isSwitchFailed))
 	}
 	return r.GetReady()
 }
@@ -103,7 +103,7 @@ func (l *parkingLab) switchTo(model string) *linkpb.LaneReady {
 // awaitParked waits for a report of exactly these models, each with its measured size.
 func (l *parkingLab) awaitParked(want string) {
 	l.t.Helper()
-	l.await(fmt.Sprintf("that %q is parked", want), func(r *linkpb.KeeperReport) bool {
+	l.awaitReport(fmt.Sprintf("a Parking report with the models %q", want), func(r *linkpb.KeeperReport) bool {
 		var got string
 		for _, m := range r.GetParking().GetModels() {
 			got += m.Model
@@ -116,17 +116,17 @@ func (l *parkingLab) awaitParked(want string) {
 }
 
 func (l *parkingLab) versionDir(model string) string {
-	return filepath.Join(cache.VersionsDir(l.weights), l.pins[model][0].Digest)
+	return filepath.Join(cache.VersionsDir(l.weightsDir), l.pins[model][0].Digest)
 }
 
-func (l *parkingLab) leased(model string) bool {
+func (l *parkingLab) isLeased(model string) bool {
 	dir, err := os.Open(l.versionDir(model))
 	l.must(err)
 	defer dir.Close()
 	return syscall.Flock(int(dir.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) != nil
 }
 
-func (l *parkingLab) sharedMemory() []string {
+func (l *parkingLab) sharedMemoryDirs() []string {
 	dirs, _ := filepath.Glob("/dev/shm/gangd-" + l.dir(l.task.ID).Name() + "-*")
 	return dirs
 }
@@ -143,20 +143,20 @@ func TestParking_SwitchesAndEvicts(t *testing.T) {
 			l.switchTo("b")
 			l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Preload{Preload: &linkpb.Preload{Evict: []string{"a"}, Model: "c", Pins: l.pins["c"]}}})
 			l.awaitParked("c")
-			if l.leased("a") || !l.leased("b") || !l.leased("c") {
-				t.Errorf("leases: a %t, b %t, c %t", l.leased("a"), l.leased("b"), l.leased("c"))
+			if l.isLeased("a") || !l.isLeased("b") || !l.isLeased("c") {
+				t.Errorf("leases: a %t, b %t, c %t", l.isLeased("a"), l.isLeased("b"), l.isLeased("c"))
 			}
 			want := "shared-2 shared-3 700 weights of b"
 			if config == runAsTenant {
 				want = "model-2 model-3 " + want
 			}
 			script := `cd $GANGD_PARKING_DIR; ls -d model-1 model-2 model-3 shared-1 shared-2 shared-3 2>/dev/null; stat -c %a shared-2; cat $GANGD_MODEL_DIR/model`
-			if got := strings.Join(strings.Fields(l.inLane(l.task, script)), " "); got != want {
+			if got := strings.Join(strings.Fields(l.execInLane(l.task, script)), " "); got != want {
 				t.Errorf("the lane sees %q, want %q", got, want)
 			}
 			l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Close{Close: &linkpb.Close{}}})
 			l.wait(l.task.ID)
-			if left, kept := l.sharedMemory(), regularFiles(filepath.Join(l.versionDir("a"), "data")); len(left) > 0 || len(kept) != 1 {
+			if left, kept := l.sharedMemoryDirs(), regularFiles(filepath.Join(l.versionDir("a"), "data")); len(left) > 0 || len(kept) != 1 {
 				t.Errorf("shared memory is left in %v, and the evicted model has the files %v", left, kept)
 			}
 		})
@@ -166,16 +166,16 @@ func TestParking_SwitchesAndEvicts(t *testing.T) {
 func TestParking_KilledKeeperLeavesNoMemory(t *testing.T) {
 	l := newParkingLab(t, behindLauncher)
 	l.open()
-	if files := regularFiles(l.sharedMemory()...); len(l.sharedMemory()) != 1 || len(files) != 1 {
-		t.Fatalf("/dev/shm has %v", l.sharedMemory())
+	if files := regularFiles(l.sharedMemoryDirs()...); len(l.sharedMemoryDirs()) != 1 || len(files) != 1 {
+		t.Fatalf("/dev/shm has %v", l.sharedMemoryDirs())
 	}
-	requireUnreadable(t, globexID, globexID, regularFiles(l.sharedMemory()...))
+	requireUnreadable(t, globexID, globexID, regularFiles(l.sharedMemoryDirs()...))
 	k, err := l.dir(l.task.ID).Keeper()
 	l.must(err)
 	l.must(k.Signal(syscall.SIGKILL))
 	l.wait(l.task.ID)
-	if left := l.sharedMemory(); len(left) > 0 {
-		t.Errorf("left %v", left)
+	if left := l.sharedMemoryDirs(); len(left) > 0 {
+		t.Errorf("shared memory remains after the keeper was killed: %v", left)
 	}
 }
 
@@ -192,11 +192,11 @@ func TestParking_DamagedVersion(t *testing.T) {
 	l.awaitParked("")
 	l.orderSwitch("a")
 	l.awaitReady("b")
-	if failed := l.find(isSwitchFailed).GetSwitchFailed(); failed.GetClass() != weights.ErrorClass || failed.GetClosing() {
+	if failed := l.findReport(isSwitchFailed).GetSwitchFailed(); failed.GetClass() != weights.ErrorClass || failed.GetClosing() {
 		t.Errorf("the switch failed with %v", failed)
 	}
 	damage("b")
-	l.await("that the lane has closed", isClosed)
+	l.awaitReport("the Closed report", isClosed)
 }
 
 func TestParking_EvictsNearTheMemoryLimit(t *testing.T) {
@@ -212,11 +212,11 @@ func TestParking_EvictsNearTheMemoryLimit(t *testing.T) {
 		t.Fatalf("the lane's cgroup is charged %d bytes: %v", used, err)
 	}
 	run := l.runOf("b")
-	run.Params = fmt.Appendf(nil, `{"mib":%d}`, 512-24-used>>20) // half of the reserve
+	run.Params = fmt.Appendf(nil, `{"mib":%d}`, 512-24-used>>20) // leaves only half of the lane's memory reserve free
 	l.clearReports()
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: run}})
 	l.awaitParked("")
-	eventually(t, "the memory is freed", func() bool { return !l.leased("a") })
+	eventually(t, "the memory is freed", func() bool { return !l.isLeased("a") })
 	if state := l.state(l.task.ID); state != "busy" || k.Group.OOMKills() > 0 {
 		t.Errorf("the lane is %s after %d OOM kills", state, k.Group.OOMKills())
 	}

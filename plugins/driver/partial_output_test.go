@@ -18,18 +18,18 @@ func TestPartialOutput_OutlivesItsLane(t *testing.T) {
 	for name, end := range map[string]func(l *lab) bool{
 		"cancelled": func(l *lab) bool {
 			l.cancel()
-			return l.await("the end", isEnded).GetEnded().GetUploading()
+			return l.awaitReport("the Ended report", isEnded).GetEnded().GetUploading()
 		},
 		"yielded": func(l *lab) bool {
 			l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Yield{Yield: &linkpb.Yield{Gang: "sea-1", Attempt: 1}}})
-			return l.await("the end", isEnded).GetEnded().GetUploading()
+			return l.awaitReport("the Ended report", isEnded).GetEnded().GetUploading()
 		},
 		"keeper killed": nil,
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := newLab(t)
 			c := l.task("serve", "")
-			l.running(c, "wait")
+			l.startGang(c, "wait")
 			if err := os.WriteFile(filepath.Join(c.AllocDir, "member/local/output/sea-1-1/model"), []byte("weights"), 0o600); err != nil {
 				t.Fatal(err)
 			}
@@ -41,7 +41,7 @@ func TestPartialOutput_OutlivesItsLane(t *testing.T) {
 			if !spool.Pending(l.stateDir) {
 				t.Error("no upload is pending")
 			}
-			l.wantOutput("sea-1", deliverytest.Files{"model": "weights"})
+			l.requireOutput("sea-1", deliverytest.Files{"model": "weights"})
 		})
 	}
 }
@@ -49,14 +49,14 @@ func TestPartialOutput_OutlivesItsLane(t *testing.T) {
 func TestPartialOutput_IsUploadedAfterAReboot(t *testing.T) {
 	l := newLab(t)
 	c := l.task("serve", "")
-	l.running(c, "wait")
+	l.startGang(c, "wait")
 	err := os.WriteFile(filepath.Join(c.AllocDir, "member/local/output/sea-1-1/model"), []byte("weights"), 0o600)
 	l.destroy(c.ID)
 	if err := errors.Join(err, os.RemoveAll(l.stateDir)); err != nil {
 		t.Fatal(err)
 	}
 	go l.driver.Fingerprint(t.Context(), func(plugin.Fingerprint) {})
-	eventually(t, "the upload", func() bool {
+	eventually(t, "the partial output is uploaded", func() bool {
 		_, err := os.Stat(filepath.Join(l.blobDir, gang.ResultPrefix("sea-1"), "partial/1-0.json"))
 		return err == nil && !spool.Pending(l.stateDir)
 	})

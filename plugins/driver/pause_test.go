@@ -27,7 +27,7 @@ func (l *lab) pause() {
 	l.mu.Unlock()
 	eventually(l.t, "the lane pauses", func() bool {
 		l.admitWriter(time.Millisecond, false)
-		return l.find(func(r *linkpb.KeeperReport) bool { return r.GetPaused() != nil }) != nil
+		return l.findReport(func(r *linkpb.KeeperReport) bool { return r.GetPaused() != nil }) != nil
 	})
 }
 
@@ -50,7 +50,7 @@ func TestPause_NothingWritesUntilTheLeaderResumes(t *testing.T) {
 		return fmt.Sprintf("trap 'echo terminated >>%s' TERM; while :; do echo >>%[1]s; sleep 0.01; done", filepath.Join(shared, name))
 	}
 	c := l.task("writer", fmt.Sprintf("protocol = \"none\"\nlauncher = [\"/bin/sh\", \"-c\", %q]\ncheckpoint_dir = %q", appendTo("rank"), shared))
-	l.running(c, "")
+	l.startGang(c, "")
 	// As under Docker, this process is outside the cgroup. Its child does not inherit the lane's variable.
 	container := exec.Command("/bin/sh", "-c", `env -i /bin/sh -c "$0" & wait`, appendTo("container"))
 	container.Env = []string{lane.EnvDir + "=" + string(l.dir(c.ID))}
@@ -65,8 +65,8 @@ func TestPause_NothingWritesUntilTheLeaderResumes(t *testing.T) {
 	sizes := func() [2]int64 {
 		return [2]int64{fileSize(filepath.Join(shared, "rank")), fileSize(filepath.Join(shared, "container"))}
 	}
-	grow := func(from [2]int64) {
-		eventually(t, "both write", func() bool { return sizes()[0] > from[0] && sizes()[1] > from[1] })
+	awaitGrowth := func(from [2]int64) {
+		eventually(t, "the rank and the container both write", func() bool { return sizes()[0] > from[0] && sizes()[1] > from[1] })
 	}
 	locked := func() bool {
 		f, err := os.Open(filepath.Join(shared, ".locks/sea-1/1"))
@@ -81,7 +81,7 @@ func TestPause_NothingWritesUntilTheLeaderResumes(t *testing.T) {
 		eventually(t, "a successor could lock checkpoint_dir", func() bool { return !locked() })
 		return sizes()
 	}
-	grow(sizes())
+	awaitGrowth(sizes())
 
 	before := pause()
 	l.admitWriter(waitTimeout, false)
@@ -90,12 +90,12 @@ func TestPause_NothingWritesUntilTheLeaderResumes(t *testing.T) {
 		t.Errorf("the files grew from %v to %v during the pause", before, now)
 	}
 	l.admitWriter(waitTimeout, true)
-	grow(before)
+	awaitGrowth(before)
 	eventually(t, "the attempt holds its lock again", locked)
 
 	before = pause()
 	l.cancel()
-	if ended := l.await("the end", isEnded).GetEnded(); !ended.ProcessesGone || sizes() != before {
+	if ended := l.awaitReport("the Ended report", isEnded).GetEnded(); !ended.ProcessesGone || sizes() != before {
 		t.Errorf("the files grew from %v to %v after the pause; %v", before, sizes(), ended)
 	}
 	if output, _ := os.ReadFile(l.dir(c.ID).Output("stderr")); !strings.Contains(string(output), "Paused: no contact") {

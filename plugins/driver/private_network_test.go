@@ -56,26 +56,26 @@ func TestPrivateNetwork_IsSharedOnlyByTheLane(t *testing.T) {
 	c.Env["TAKEN"] = taken.Addr().String()
 	c.Env["NCCL_SOCKET_IFNAME"] = "eth0"
 	c.Env["GLOO_SOCKET_IFNAME"] = "eth0"
-	l.running(c, "wait")
+	l.startGang(c, "wait")
 
 	host, _ := os.Readlink("/proc/self/ns/net")
-	ofCommand := strings.TrimSpace(l.inLane(c, "readlink /proc/self/ns/net"))
+	ofCommand := strings.TrimSpace(l.execInLane(c, "readlink /proc/self/ns/net"))
 	for _, pid := range l.pids(c.ID) {
 		if own, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/net", pid)); err != nil || own == host || own != ofCommand {
-			t.Errorf("a rank is in %s, a further command in %s, and the host in %s: %v", own, ofCommand, host, err)
+			t.Errorf("a rank is in %s, an exec command in %s, and the host in %s: %v", own, ofCommand, host, err)
 		}
 	}
 	self, _ := os.Executable()
-	got := l.inLane(c, self+" runner loopback 2>&1 && echo $GANGD_PRIVATE_NETWORK $NCCL_SOCKET_IFNAME $GLOO_SOCKET_IFNAME $(id -u)")
+	got := l.execInLane(c, self+" runner loopback 2>&1 && echo $GANGD_PRIVATE_NETWORK $NCCL_SOCKET_IFNAME $GLOO_SOCKET_IFNAME $(id -u)")
 	if want := fmt.Sprint("1 lo lo ", os.Geteuid()); strings.TrimSpace(got) != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	if address := l.find(isAdmit).GetAdmit().GetAddress(); address != "127.0.0.1" {
+	if address := l.findReport(isAdmit).GetAdmit().GetAddress(); address != "127.0.0.1" {
 		t.Errorf("the member's address is %s", address)
 	}
 	if os.Geteuid() == 0 {
 		rerunAsNobody(t)
-	} else if caps := l.inLane(c, "grep CapPrm /proc/self/status"); !strings.Contains(caps, "0000000000000000") {
+	} else if caps := l.execInLane(c, "grep CapPrm /proc/self/status"); !strings.Contains(caps, "0000000000000000") {
 		t.Errorf("the ranks have capabilities: %s", caps)
 	}
 }
@@ -95,8 +95,8 @@ func TestPrivateNetwork_FailsClosed(t *testing.T) {
 func TestPrivateNetwork_RefusesAGangAcceptedWithSeveralMembers(t *testing.T) {
 	l := newLab(t)
 	l.runFor(l.task("serve", privateNetwork), &linkpb.Run{Gang: "sea-1", Attempt: 1, World: 4, Peers: make([]string, 4), BlobUrl: "file://" + l.blobDir})
-	e := l.await("an error", func(r *linkpb.KeeperReport) bool { return r.GetError() != nil }).GetError()
+	e := l.awaitReport("an error", func(r *linkpb.KeeperReport) bool { return r.GetError() != nil }).GetError()
 	if e.Retryable || !strings.Contains(e.Message, "private_network") {
-		t.Errorf("got %v", e)
+		t.Errorf("got error report %v, want a permanent error that names private_network", e)
 	}
 }

@@ -103,7 +103,7 @@ func runTestRunner(behavior string) int {
 	case "parking":
 		return serveParking()
 	case "newer": // speaks a protocol that this keeper does not know
-		return sayHello(runner.Protocol + 1)
+		return sendHello(runner.Protocol + 1)
 	case "plain": // speaks no protocol
 		for _, name := range []string{"RANK", "WORLD_SIZE", "GROUP_RANK", "MASTER_ADDR", "MASTER_PORT", "LOCAL_RANK", "CUDA_VISIBLE_DEVICES", "NVIDIA_VISIBLE_DEVICES"} {
 			fmt.Printf("%s=%s\n", name, os.Getenv(name))
@@ -113,8 +113,8 @@ func runTestRunner(behavior string) int {
 	return serve()
 }
 
-// sayHello connects to the keeper, announces a protocol version, and waits.
-func sayHello(protocol int) int {
+// sendHello connects to the keeper, announces a protocol version, and waits.
+func sendHello(protocol int) int {
 	nc, err := net.Dial("unix", os.Getenv(runner.EnvSocket))
 	if err == nil {
 		_, err = fmt.Fprintf(nc, `{"type":"hello","protocol":%d,"local_rank":%s,"pid":1}`+"\n", protocol, os.Getenv("LOCAL_RANK"))
@@ -128,7 +128,7 @@ func sayHello(protocol int) int {
 
 func serve() int {
 	fmt.Println("runner up")
-	return exitCode(runner.Serve(context.Background(), program{}))
+	return exitCode(runner.Serve(context.Background(), testProgram{}))
 }
 
 func exitCode(err error) int {
@@ -139,11 +139,11 @@ func exitCode(err error) int {
 	return 0
 }
 
-type program struct{}
+type testProgram struct{}
 
-func (program) Load(context.Context) (string, error) { return "digest-1", nil }
+func (testProgram) Load(context.Context) (string, error) { return "digest-1", nil }
 
-func (program) Run(ctx context.Context, order runner.Order, progress runner.Progress) (runner.Result, error) {
+func (testProgram) Run(ctx context.Context, order runner.Order, progress runner.Progress) (runner.Result, error) {
 	var params struct{ Do string }
 	if err := json.Unmarshal(order.Params, &params); err != nil {
 		return runner.Result{}, err

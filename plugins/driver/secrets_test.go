@@ -20,22 +20,22 @@ func (l *lab) secretRun(number int, token, script string) *linkpb.Run {
 
 func TestSecrets_FollowTheGangOfAReusedLane(t *testing.T) {
 	l := newLab(t)
-	events := l.events()
-	c := l.reachable(l.shell("reused", "false", runAsTenant+"\nprocesses = \"node\"\nallow_overrides = [\"args\", \"env\"]"))
+	events := l.collectEvents()
+	c := l.withNomadPermissions(l.shellTask("reused", "false", runAsTenant+"\nprocesses = \"node\"\nallow_overrides = [\"args\", \"env\"]"))
 	l.start(c)
-	l.await("a request to be admitted", isAdmit)
+	l.awaitReport("the admission request", isAdmit)
 	for _, run := range []*linkpb.Run{
 		l.secretRun(1, "first-value", `echo "1: $TOKEN" >&2`),
 		l.secretRun(2, "second-value", `printf "2: $TOKEN is not first-value" >&2; exit 3`),
 	} {
 		l.admitFor(run)
-		l.await("that the lane is ready", isReady)
+		l.awaitReport("the Ready report", isReady)
 		l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: run}})
-		l.await("the end of the run", isEnded)
+		l.awaitReport("the Ended report", isEnded)
 	}
 
 	const lastLine = "2: *** is not first-value"
-	failure := l.await("the error", func(r *linkpb.KeeperReport) bool { return r.GetError() != nil }).GetError()
+	failure := l.awaitReport("the error", func(r *linkpb.KeeperReport) bool { return r.GetError() != nil }).GetError()
 	if want := fmt.Sprintf("exited with code 3 (its last line: %s)", lastLine); failure.GetMessage() != want {
 		t.Errorf("the error is %q, want %q", failure.GetMessage(), want)
 	}

@@ -18,17 +18,17 @@ const runAsService = `run_as = "service"`
 func (l *lab) openService(c plugin.TaskConfig) {
 	l.t.Helper()
 	l.openFor(c, l.tenantRun(""))
-	l.await("that the lane is ready", isReady)
+	l.awaitReport("the Ready report", isReady)
 }
 
 func TestServiceUser_IsUnprivilegedAndPrivate(t *testing.T) {
 	l := newLab(t)
-	c := l.shell("service", saveAndWait, runAsService)
+	c := l.shellTask("service", saveAndWait, runAsService)
 	l.runFor(c, l.tenantRun(""))
 	l.awaitOutput(c.ID, "saved", 2)
 
-	home := filepath.Join(l.weights, "service-home")
-	got := l.inLane(c, `echo $(id -u) $(id -un) $(id -Gn) $USER $HOME`)
+	home := filepath.Join(l.weightsDir, "service-home")
+	got := l.execInLane(c, `echo $(id -u) $(id -un) $(id -Gn) $USER $HOME`)
 	if want := "65530 gangd-service gangd-service gangd-service " + home; got != want {
 		t.Errorf("the ranks run as %q, want %q", got, want)
 	}
@@ -40,12 +40,12 @@ func TestServiceUser_IsUnprivilegedAndPrivate(t *testing.T) {
 
 func TestServiceUser_KeepsItsCachesBetweenLanes(t *testing.T) {
 	first := newLab(t)
-	c := first.shell("first", "true", runAsService)
+	c := first.shellTask("first", "true", runAsService)
 	first.openService(c)
-	first.inLane(c, "mkdir ~/.cache && echo downloaded >~/.cache/model")
+	first.execInLane(c, "mkdir ~/.cache && echo downloaded >~/.cache/model")
 	first.destroy(c.ID)
 
-	got, err := os.ReadFile(filepath.Join(first.weights, "service-home/.cache/model"))
+	got, err := os.ReadFile(filepath.Join(first.weightsDir, "service-home/.cache/model"))
 	if string(got) != "downloaded\n" {
 		t.Errorf("after the lane, the cache has %q: %v", got, err)
 	}
@@ -64,19 +64,19 @@ func TestServiceUser_ReachesOnlyItsProgramInAPrivateDirectory(t *testing.T) {
 	c.DriverConfig = plugintest.Config(t, l.driver.TaskConfigSchema(), fmt.Sprintf("protocol = \"none\"\ncommand = %q\n%s", program, runAsService))
 	l.runFor(c, l.tenantRun(""))
 	l.awaitOutput(c.ID, "user 65530", 2)
-	if got := l.inLane(c, "ls -A "+home); got != "venv" {
+	if got := l.execInLane(c, "ls -A "+home); got != "venv" {
 		t.Errorf("the ranks see %q in the private directory, want only venv", got)
 	}
 }
 
 func TestServiceUser_RunsNoParamAsCode(t *testing.T) {
 	l := newLab(t)
-	l.openService(l.shell("params", "echo $${gangd.GANGD_PARAM_do}", runAsService))
+	l.openService(l.shellTask("params", "echo $${gangd.GANGD_PARAM_do}", runAsService))
 	l.run("one; echo two")
-	report := l.await("an outcome", func(r *linkpb.KeeperReport) bool {
+	report := l.awaitReport("an outcome", func(r *linkpb.KeeperReport) bool {
 		return isAccepted(r) || strings.Contains(r.String(), "GANGD_PARAM_do")
 	})
 	if isAccepted(report) {
-		t.Error("the script ran")
+		t.Error("the lane accepted a run that interpolates a param into a script")
 	}
 }

@@ -39,20 +39,20 @@ func (l *lab) beginShutdown(timeout string) (wait func()) {
 	}
 }
 
-func (l *lab) awaitHello(what string, match func(*linkpb.NodeHello) bool) {
+func (l *lab) awaitHello(description string, match func(*linkpb.NodeHello) bool) {
 	l.t.Helper()
-	eventually(l.t, what, func() bool {
+	eventually(l.t, description, func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		return len(l.hosts) > 0 && match(l.hosts[len(l.hosts)-1])
+		return len(l.hellos) > 0 && match(l.hellos[len(l.hellos)-1])
 	})
 }
 
-// wantNoProcesses fails the test if a task has any process left, which could keep a file system busy.
-func (l *lab) wantNoProcesses(id string) {
+// requireNoProcesses fails the test if a task has any process left, which could keep a file system busy.
+func (l *lab) requireNoProcesses(id string) {
 	l.t.Helper()
-	if k, err := l.dir(id).Keeper(); err != nil || k.Alive() || len(l.allPIDs(id)) > 0 {
-		l.t.Errorf("keeper %+v (%v) or processes %v are left", k, err, l.allPIDs(id))
+	if k, err := l.dir(id).Keeper(); err != nil || k.Alive() || len(l.allProcesses(id)) > 0 {
+		l.t.Errorf("keeper %+v (%v) or processes %v are left", k, err, l.allProcesses(id))
 	}
 }
 
@@ -60,18 +60,18 @@ func TestShutdown_WaitsUntilTheLeaderHasMovedTheGang(t *testing.T) {
 	l := newLab(t)
 	go l.driver.Fingerprint(t.Context(), func(plugin.Fingerprint) {})
 	c := l.task("serve", "")
-	l.running(c, "wait")
+	l.startGang(c, "wait")
 	wait := l.beginShutdown("1h")
-	l.awaitHello("gangd hears of the shutdown", func(h *linkpb.NodeHello) bool {
+	l.awaitHello("the node's hello reports the shutdown", func(h *linkpb.NodeHello) bool {
 		left := time.Duration(h.GetShutdown().GetLeftMillis()) * time.Millisecond
 		return left > 50*time.Minute && left <= time.Hour
 	})
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Yield{Yield: &linkpb.Yield{Gang: "sea-1", Attempt: 1}}})
 	wait()
-	if ended := l.await("the end", isEnded).GetEnded(); ended.Outcome != linkpb.Outcome_OUTCOME_YIELDED {
-		t.Errorf("ended with %v", ended)
+	if ended := l.awaitReport("the Ended report", isEnded).GetEnded(); ended.Outcome != linkpb.Outcome_OUTCOME_YIELDED {
+		t.Errorf("unexpected Ended report: %v", ended)
 	}
-	l.wantNoProcesses(c.ID)
+	l.requireNoProcesses(c.ID)
 
 	late := l.task("late", "")
 	if _, err := l.driver.StartTask(t.Context(), late); err == nil || !strings.Contains(err.Error(), "shutting down") {
@@ -83,31 +83,31 @@ func TestShutdown_WaitsUntilTheLeaderHasMovedTheGang(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(l.stateDir, "shutdown"), []byte("an-earlier-boot 1\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	l.awaitHello("the node is back", func(h *linkpb.NodeHello) bool { return h.Shutdown == nil })
+	l.awaitHello("the node's hello no longer reports a shutdown", func(h *linkpb.NodeHello) bool { return h.Shutdown == nil })
 	l.start(late)
 }
 
 func TestShutdown_StopsLanesWithoutALeader(t *testing.T) {
 	l := newLab(t)
 	c := l.task("stubborn", `kill_grace = "100ms"`)
-	l.running(c, "wait")
+	l.startGang(c, "wait")
 	l.beginShutdown("100ms")()
-	if ended := l.await("the end", isEnded).GetEnded(); ended.Outcome != linkpb.Outcome_OUTCOME_TASK_STOPPED {
-		t.Errorf("ended with %v, which spends a retry", ended)
+	if ended := l.awaitReport("the Ended report", isEnded).GetEnded(); ended.Outcome != linkpb.Outcome_OUTCOME_TASK_STOPPED {
+		t.Errorf("got Ended report %v, want TASK_STOPPED, which costs no retry", ended)
 	}
-	if exit := l.wait(c.ID); exit.Code != 0 { // a leader that was unreachable later learns only the exit code
-		t.Errorf("Nomad is told %+v", exit)
+	if exit := l.wait(c.ID); exit.Code != 0 { // a leader that was unreachable during the shutdown sees only the exit code
+		t.Errorf("task exit = %+v, want code 0", exit)
 	}
-	if closed := l.await("closed", isClosed).GetClosed(); closed.Reason != "the host is shutting down" {
-		t.Errorf("closed with %v", closed)
+	if closed := l.awaitReport("the Closed report", isClosed).GetClosed(); closed.Reason != "the host is shutting down" {
+		t.Errorf("unexpected Closed report: %v", closed)
 	}
-	l.wantNoProcesses(c.ID)
+	l.requireNoProcesses(c.ID)
 }
 
 func TestShutdown_KillsLeftoverProcesses(t *testing.T) {
 	l := newLab(t)
 	c := l.task("parent", "")
-	l.running(c, "wait")
+	l.startGang(c, "wait")
 	k, err := l.dir(c.ID).Keeper()
 	if err == nil {
 		err = k.Signal(syscall.SIGKILL)
@@ -116,7 +116,7 @@ func TestShutdown_KillsLeftoverProcesses(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.beginShutdown("1h")()
-	l.wantNoProcesses(c.ID)
+	l.requireNoProcesses(c.ID)
 }
 
 func TestShutdown_DoesNotWaitWithoutGangs(t *testing.T) {
@@ -124,9 +124,9 @@ func TestShutdown_DoesNotWaitWithoutGangs(t *testing.T) {
 	c := l.task("serve", "")
 	l.start(c)
 	l.admit(time.Hour)
-	l.await("ready", isReady)
+	l.awaitReport("the Ready report", isReady)
 	l.beginShutdown("1h")()
-	l.wantNoProcesses(c.ID)
+	l.requireNoProcesses(c.ID)
 
 	agentHost := &lab{t: t, stateDir: filepath.Join(t.TempDir(), "missing")}
 	agentHost.beginShutdown("1h")()
@@ -141,6 +141,6 @@ func TestKeeper_ProcessName(t *testing.T) {
 		t.Fatal(err)
 	}
 	if name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", k.PID)); string(name) != "gangd-keeper\n" {
-		t.Errorf("the keeper is called %q (%v)", name, err)
+		t.Errorf("the keeper's process name is %q (%v), want gangd-keeper", name, err)
 	}
 }

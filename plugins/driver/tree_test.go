@@ -28,7 +28,7 @@ func (l *lab) hostDir() string {
 func (l *lab) volumeTask(config string) (plugin.TaskConfig, string) {
 	volume := l.hostDir()
 	l.must(os.WriteFile(filepath.Join(volume, "wait"), []byte("#!/bin/sh\necho waiting; sleep 600\n"), 0o755))
-	c := l.shell("tree", "true", config+`
+	c := l.shellTask("tree", "true", config+`
 		allow_overrides = ["command", "args", "env", "files", "volumes"]
 		allow_volumes = ["data:rw"]`)
 	c.Mounts = []plugin.TaskMount{{HostPath: volume, TaskPath: gang.VolumePath("data")}}
@@ -41,7 +41,7 @@ func (l *lab) volumeRun(o gang.Overrides, destinations ...string) *linkpb.Run {
 	for _, d := range destinations {
 		o.Volumes = append(o.Volumes, gang.Volume{Source: "data", Destination: d, ReadOnly: strings.HasSuffix(d, "/ro")})
 	}
-	run := l.tenantRun(ids(acmeID))
+	run := l.tenantRun(userSpec(acmeID))
 	run.Overrides = gang.Encode(o)
 	return run
 }
@@ -49,7 +49,7 @@ func (l *lab) volumeRun(o gang.Overrides, destinations ...string) *linkpb.Run {
 func (l *lab) requireInLane(c plugin.TaskConfig, conditions ...string) {
 	l.t.Helper()
 	for _, condition := range conditions {
-		if got := l.inLane(c, "("+condition+") 2>&1 && echo true"); !strings.HasSuffix(got, "true") {
+		if got := l.execInLane(c, "("+condition+") 2>&1 && echo true"); !strings.HasSuffix(got, "true") {
 			l.t.Errorf("%s: %s", condition, got)
 		}
 	}
@@ -79,7 +79,7 @@ func TestTree_ExecDriver(t *testing.T) {
 		"cd "+host+" && ! touch a/ro/wait && ! touch lost && ! touch /lost && ! ls private/secret && ! touch /alloc/logs/x",
 		"touch /tree-data/result /local/a /alloc/a /tmp/a",
 		"ln local/a ../alloc/data && ln /alloc/a /alloc/data/b",
-		"ln $NOMAD_TASK_DIR/a local/b", // like rename, this needs one mount
+		"ln $NOMAD_TASK_DIR/a local/b", // a hard link, like a rename, works only within one mount
 		"unshare --user true",          // as Apptainer does
 	)
 	l.cancel()
@@ -90,7 +90,7 @@ func TestTree_ExecDriver(t *testing.T) {
 	}
 	for _, path := range []string{"/tree-data", "/relative", host + "/a", host + "/private/cache", host + "/existing/wait", volume + "/inner"} {
 		if _, err := os.Lstat(path); err == nil {
-			t.Errorf("the host has %s", path)
+			t.Errorf("%s was created on the host", path)
 		}
 	}
 }
@@ -124,8 +124,8 @@ func TestTree_ResolvesProcLinksAsTheUser(t *testing.T) {
 	l := newLab(t)
 	c, _ := l.volumeTask(runAsTenant)
 	l.runFor(c, l.volumeRun(gang.Overrides{Command: fmt.Sprintf("/proc/%d/root/etc/passwd", os.Getpid())}, "/tree-data"))
-	if ended := l.await("the end", isEnded).String(); !strings.Contains(ended, "stat /proc/") {
-		t.Errorf("got %s, want that the file cannot be examined", ended)
+	if ended := l.awaitReport("the Ended report", isEnded).String(); !strings.Contains(ended, "stat /proc/") {
+		t.Errorf("got %s, want a stat error for the command", ended)
 	}
 }
 
@@ -139,7 +139,7 @@ func TestTree_Refusals(t *testing.T) {
 		l := newLab(t)
 		c, _ := l.volumeTask(runAsTenant)
 		l.runFor(c, l.volumeRun(gang.Overrides{Command: "no-such-program"}, destinations...))
-		if ended := l.await("the end", isEnded).String(); !strings.Contains(ended, want) || !strings.Contains(ended, "bad_input") {
+		if ended := l.awaitReport("the Ended report", isEnded).String(); !strings.Contains(ended, want) || !strings.Contains(ended, "bad_input") {
 			t.Errorf("%q: got %s, want bad input and %q", destinations, ended, want)
 		}
 		l.destroy(c.ID)
@@ -150,7 +150,7 @@ func TestTree_NeverForLauncher(t *testing.T) {
 	l := newLab(t)
 	c, _ := l.volumeTask(runAsTenant + "\nlauncher = [\"env\"]")
 	l.openFor(c, l.volumeRun(gang.Overrides{}, "/tree-data"))
-	if closed := l.await("that the lane has closed", isClosed).String(); !strings.Contains(closed, "without a launcher") {
-		t.Errorf("got %s", closed)
+	if closed := l.awaitReport("the Closed report", isClosed).String(); !strings.Contains(closed, "without a launcher") {
+		t.Errorf("got %s, want a refusal because of the launcher", closed)
 	}
 }

@@ -30,14 +30,14 @@ func TestInputs_WaitForUnmountedStore(t *testing.T) {
 
 	l.start(l.task("serve", ""))
 	l.admit(time.Minute)
-	l.await("that it is ready", isReady)
+	l.awaitReport("the Ready report", isReady)
 	l.order(&linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: &linkpb.Run{
 		Gang: "sea-1", Attempt: 1, World: 2, Peers: []string{"127.0.0.1", "127.0.0.1"}, Params: []byte(`{"do":"return"}`), BlobUrl: url,
 		Inputs: map[string]*linkpb.Artifact{"image": {Key: input.Key, Sha256: input.SHA256, Bytes: input.Bytes}},
 	}}})
-	l.await("that it waits", func(r *linkpb.KeeperReport) bool { return r.GetStoreWait().GetError() != "" })
+	l.awaitReport("a StoreWait report", func(r *linkpb.KeeperReport) bool { return r.GetStoreWait().GetError() != "" })
 	check(os.Rename(l.blobDir+".away", l.blobDir)) // fails if the keeper has created a second store
-	if ended := l.await("the end", isEnded).GetEnded(); ended.Outcome != linkpb.Outcome_OUTCOME_SUCCEEDED {
-		t.Errorf("ended: %v", ended)
+	if ended := l.awaitReport("the Ended report", isEnded).GetEnded(); ended.Outcome != linkpb.Outcome_OUTCOME_SUCCEEDED {
+		t.Errorf("unexpected Ended report: %v", ended)
 	}
 }

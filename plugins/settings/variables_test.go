@@ -135,7 +135,7 @@ func TestRankVariables_MatchTheDriver(t *testing.T) {
 	var described []string
 	for _, v := range rankVariables {
 		for name := range strings.FieldsSeq(v.names) {
-			name = strings.TrimRight(name, "abcdefghijklmnopqrstuvwxyz") // a placeholder after a prefix
+			name = strings.TrimRight(name, "abcdefghijklmnopqrstuvwxyz") // strips a placeholder, such as "name" in GANGD_PARAM_name
 			described = append(described, name)
 			if !slices.Contains(inSource, name) {
 				t.Errorf("the driver does not set %s", name)

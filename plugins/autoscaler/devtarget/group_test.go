@@ -63,12 +63,12 @@ func (f *fixture) open(dir string) {
 	must(f.t, err)
 }
 
-func (f *fixture) set(control, value string) {
+func (f *fixture) setControl(control, value string) {
 	must(f.t, os.WriteFile(filepath.Join(f.dir, control), []byte(value), 0o644))
 }
 
-// after advances the clock, and checks the sorted calls to the host since the last check.
-func (f *fixture) after(d time.Duration, want ...string) {
+// checkCallsAfter advances the clock by d, and checks the sorted calls to the host since the last check.
+func (f *fixture) checkCallsAfter(d time.Duration, want ...string) {
 	f.t.Helper()
 	f.now = f.now.Add(d)
 	must(f.t, f.reconcile(f.now))
@@ -79,50 +79,50 @@ func (f *fixture) after(d time.Duration, want ...string) {
 	f.recorder.calls = nil
 }
 
-func TestBootDelaySurvivesARestart(t *testing.T) {
+func TestGroup_BootDelaySurvivesARestart(t *testing.T) {
 	f := newFixture(t)
-	f.set("boot_delay", "\ufeff10s\r\n")
-	f.after(0)
+	f.setControl("boot_delay", "\ufeff10s\r\n")
+	f.checkCallsAfter(0)
 	f.open(f.dir)
-	f.after(9 * time.Second)
+	f.checkCallsAfter(9 * time.Second)
 	if ids := f.inServiceIDs(); len(ids) != 0 || f.size() != 2 {
 		t.Errorf("while booting: size %d, in service %v", f.size(), ids)
 	}
-	f.after(time.Second, "boot a", "boot b")
+	f.checkCallsAfter(time.Second, "boot a", "boot b")
 	f.open(f.dir)
-	f.after(time.Hour)
+	f.checkCallsAfter(time.Hour)
 }
 
-func TestReclaimedMachinesAreReplacedWhenStockReturns(t *testing.T) {
+func TestGroup_ReplacesReclaimedMachinesWhenStockReturns(t *testing.T) {
 	f := newFixture(t)
-	f.after(0, "boot a", "boot b")
+	f.checkCallsAfter(0, "boot a", "boot b")
 	old := f.inServiceIDs()
-	f.set("stock", "0")
-	f.set("reclaim", "30s")
-	f.after(0, "notify a", "notify b")
-	f.after(29 * time.Second)
-	f.after(time.Second, "terminate a", "terminate b")
-	f.after(time.Hour)
-	f.set("stock", "1")
-	f.after(0, "boot a")
+	f.setControl("stock", "0")
+	f.setControl("reclaim", "30s")
+	f.checkCallsAfter(0, "notify a", "notify b")
+	f.checkCallsAfter(29 * time.Second)
+	f.checkCallsAfter(time.Second, "terminate a", "terminate b")
+	f.checkCallsAfter(time.Hour)
+	f.setControl("stock", "1")
+	f.checkCallsAfter(0, "boot a")
 	if id := f.inServiceIDs()[0]; slices.Contains(old, id) {
 		t.Errorf("the replacement reuses node ID %s", id)
 	}
 }
 
-func TestRemovedMachinesAreNotReplaced(t *testing.T) {
+func TestGroup_DoesNotReplaceRemovedMachines(t *testing.T) {
 	f := newFixture(t)
-	f.after(0, "boot a", "boot b")
+	f.checkCallsAfter(0, "boot a", "boot b")
 	must(t, f.remove(f.now, f.inServiceIDs()[:1]))
-	f.after(time.Hour, "terminate a")
+	f.checkCallsAfter(time.Hour, "terminate a")
 	must(t, f.grow(3))
-	f.after(0, "boot a", "boot c")
+	f.checkCallsAfter(0, "boot a", "boot c")
 	if err := f.grow(4); err == nil || f.current.Load().Ordered != 4 {
 		t.Errorf("growth beyond the maximum: %v, with state %+v", err, f.current.Load())
 	}
 }
 
-func TestFailedBootsAreReplaced(t *testing.T) {
+func TestGroup_ReplacesMachinesThatFailToBoot(t *testing.T) {
 	f := newFixture(t)
 	f.recorder.failure = errors.New("port in use")
 	if err := f.reconcile(f.now); !errors.Is(err, f.recorder.failure) {
@@ -130,14 +130,14 @@ func TestFailedBootsAreReplaced(t *testing.T) {
 	}
 	f.recorder.failure = nil
 	f.recorder.calls = nil
-	f.after(0, "terminate a", "terminate b")
-	f.after(0, "boot a", "boot b")
+	f.checkCallsAfter(0, "terminate a", "terminate b")
+	f.checkCallsAfter(0, "boot a", "boot b")
 }
 
-func TestInvalidControlsPauseTheGroup(t *testing.T) {
+func TestGroup_PausesOnInvalidControlFiles(t *testing.T) {
 	for _, c := range [][2]string{{"stock", ""}, {"stock", "-1"}, {"stock", "many"}, {"boot_delay", "10"}, {"reclaim", "-1ns"}} {
 		f := newFixture(t)
-		f.set(c[0], c[1])
+		f.setControl(c[0], c[1])
 		if err := f.reconcile(f.now); err == nil || !strings.Contains(err.Error(), c[0]+": invalid value") || len(f.recorder.calls) > 0 {
 			t.Errorf("%s = %q: got %v after calls %q", c[0], c[1], err, f.recorder.calls)
 		}

@@ -17,27 +17,28 @@ import (
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
-type inProcess struct{ http.Handler }
+// handlerTransport is an http.RoundTripper that calls a handler directly, without a network connection.
+type handlerTransport struct{ http.Handler }
 
-func (h inProcess) RoundTrip(r *http.Request) (*http.Response, error) {
+func (h handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, r)
 	return w.Result(), nil
 }
 
-func configOf(h http.Handler) *api.Config {
-	return &api.Config{Address: "http://nomad.invalid", HttpClient: &http.Client{Transport: inProcess{h}}}
+func clientConfigFor(h http.Handler) *api.Config {
+	return &api.Config{Address: "http://nomad.invalid", HttpClient: &http.Client{Transport: handlerTransport{h}}}
 }
 
-// node is a fake Nomad API with one node, whose lane is told to stop at start.
-type node struct {
+// fakeNomad is a fake Nomad API with one node. The node's lane is ordered to stop at the time start.
+type fakeNomad struct {
 	start time.Time
-	// laneEnds and uploadEnds are when the lane exits, and when its uploads finish.
-	laneEnds, uploadEnds          time.Duration
-	down, driverDead, reconnected bool
+	// laneExitsAfter and uploadsEndAfter are the times, relative to start, at which the lane exits and its uploads finish.
+	laneExitsAfter, uploadsEndAfter time.Duration
+	down, driverDead, reconnected   bool
 }
 
-func (n node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (n fakeNomad) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.FormValue("index") != "" {
 		time.Sleep(time.Second)
 	}
@@ -48,9 +49,9 @@ func (n node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch now := time.Since(n.start); {
 	case strings.HasSuffix(r.URL.Path, "/allocations"):
 		a := api.Allocation{Job: &api.Job{Type: new("batch")}, DesiredStatus: "stop", ClientStatus: "running"}
-		if now >= n.laneEnds {
+		if now >= n.laneExitsAfter {
 			a.ClientStatus = "complete"
-			a.ModifyTime = n.start.Add(n.laneEnds).UnixNano()
+			a.ModifyTime = n.start.Add(n.laneExitsAfter).UnixNano()
 		}
 		if n.reconnected {
 			a.ClientStatus = "lost"
@@ -58,7 +59,7 @@ func (n node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		reply = []api.Allocation{a}
 	case r.URL.Path == "/v1/client/stats" && n.down:
 		w.WriteHeader(http.StatusNotFound)
-	case r.URL.Path == "/v1/node/n" && now > n.laneEnds+10*time.Second && now < n.uploadEnds:
+	case r.URL.Path == "/v1/node/n" && now > n.laneExitsAfter+10*time.Second && now < n.uploadsEndAfter:
 		reply = api.Node{Attributes: map[string]string{taskconfig.UploadingAttribute: "true"}, Drivers: drivers}
 	case r.URL.Path == "/v1/node/n":
 		reply = api.Node{Drivers: drivers, Events: []*api.NodeEvent{{Subsystem: "Cluster", Timestamp: n.start}}}
@@ -67,31 +68,31 @@ func (n node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // Without the guard, the Autoscaler's own code selects and removes each of these nodes.
-func TestAutoscalerKeepsNodesWithUploads(t *testing.T) {
+func TestGuard_KeepsNodesWithUploads(t *testing.T) {
 	for name, c := range map[string]struct {
-		node
+		fakeNomad
 		selected, removed bool
 	}{
-		"idle":                  {node{laneEnds: -time.Hour}, true, true},
-		"failed uploads":        {node{laneEnds: -time.Hour, uploadEnds: time.Hour}, false, false},
-		"down":                  {node{laneEnds: -time.Hour, down: true}, false, false},
-		"a dead driver":         {node{laneEnds: -time.Hour, driverDead: true}, false, false},
-		"reconnected":           {node{laneEnds: -time.Hour, reconnected: true}, false, false},
-		"not reported yet":      {node{uploadEnds: time.Hour}, false, false},
-		"a lane leaves nothing": {node{laneEnds: 5 * time.Minute}, false, true},
-		"a lane leaves little":  {node{laneEnds: time.Second, uploadEnds: 90 * time.Second}, false, true},
-		"a lane leaves much":    {node{laneEnds: 5 * time.Minute, uploadEnds: time.Hour}, false, false},
+		"idle":                                  {fakeNomad{laneExitsAfter: -time.Hour}, true, true},
+		"failed uploads":                        {fakeNomad{laneExitsAfter: -time.Hour, uploadsEndAfter: time.Hour}, false, false},
+		"down":                                  {fakeNomad{laneExitsAfter: -time.Hour, down: true}, false, false},
+		"dead driver":                           {fakeNomad{laneExitsAfter: -time.Hour, driverDead: true}, false, false},
+		"reconnected":                           {fakeNomad{laneExitsAfter: -time.Hour, reconnected: true}, false, false},
+		"uploads are not reported yet":          {fakeNomad{uploadsEndAfter: time.Hour}, false, false},
+		"running lane ends without uploads":     {fakeNomad{laneExitsAfter: 5 * time.Minute}, false, true},
+		"running lane ends with a short upload": {fakeNomad{laneExitsAfter: time.Second, uploadsEndAfter: 90 * time.Second}, false, true},
+		"running lane ends with a long upload":  {fakeNomad{laneExitsAfter: 5 * time.Minute, uploadsEndAfter: time.Hour}, false, false},
 	} {
 		for _, guarded := range []bool{false, true} {
 			synctest.Test(t, func(t *testing.T) {
 				c.start = time.Now()
-				config := configOf(c.node)
+				config := clientConfigFor(c.fakeNomad)
 				if guarded {
 					h, err := newHandler(config)
 					if err != nil {
 						t.Fatal(err)
 					}
-					config = configOf(h)
+					config = clientConfigFor(h)
 				}
 				utils, err := scaleutils.NewClusterScaleUtils(config, hclog.NewNullLogger())
 				if err != nil {
@@ -103,7 +104,7 @@ func TestAutoscalerKeepsNodesWithUploads(t *testing.T) {
 				}
 				err = utils.DrainNodes(t.Context(), policy, []scaleutils.NodeResourceID{{NomadNodeID: "n"}})
 				took := time.Since(c.start)
-				if (err == nil) != (c.removed || !guarded) || guarded && err == nil && took < c.uploadEnds || took > max(c.laneEnds, 0)+3*time.Minute {
+				if (err == nil) != (c.removed || !guarded) || guarded && err == nil && took < c.uploadsEndAfter || took > max(c.laneExitsAfter, 0)+3*time.Minute {
 					t.Errorf("%s, guarded %t: the drain ended after %v: %v", name, guarded, took, err)
 				}
 			})
@@ -113,7 +114,7 @@ func TestAutoscalerKeepsNodesWithUploads(t *testing.T) {
 
 func TestListen_SurvivesAReloadAndStaysPrivate(t *testing.T) {
 	t.Chdir(t.TempDir())
-	nomad := httptest.NewTLSServer(node{})
+	nomad := httptest.NewTLSServer(fakeNomad{})
 	defer nomad.Close()
 	config := &api.Config{Address: nomad.URL, TLSConfig: &api.TLSConfig{Insecure: true}}
 	old, err := Listen("run/s", config)
@@ -140,12 +141,12 @@ func TestListen_SurvivesAReloadAndStaysPrivate(t *testing.T) {
 		t.Errorf("forwarding to a socket: %v", err)
 	}
 	if _, err := Listen("run/s", &api.Config{Address: "unix://run/s"}); err == nil {
-		t.Error("it forwards to itself")
+		t.Error("Listen accepted its own socket as Nomad's address")
 	}
 	if err := os.Chmod("run", 0o755); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Listen("run/s", config); err == nil {
-		t.Error("it listens in a public directory")
+		t.Error("Listen accepted a socket in a directory that other users can enter")
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/nomad/api"
 )
 
-func TestKeptNodeBecomesEligibleAgain(t *testing.T) {
+func TestGuard_RestoresEligibilityOfAKeptNode(t *testing.T) {
 	for _, c := range []struct {
 		before   string
 		drainers []string
@@ -28,7 +28,7 @@ func TestKeptNodeBecomesEligibleAgain(t *testing.T) {
 			n := api.Node{ID: "n", SchedulingEligibility: c.before}
 			began := time.Now()
 			got := time.Duration(0)
-			h, _ := newHandler(configOf(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			h, _ := newHandler(clientConfigFor(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				mu.Lock()
 				defer mu.Unlock()
 				switch path.Base(r.URL.Path) {
@@ -41,7 +41,7 @@ func TestKeptNodeBecomesEligibleAgain(t *testing.T) {
 				}
 				_ = json.NewEncoder(w).Encode(n)
 			})))
-			client, _ := api.NewClient(configOf(h))
+			client, _ := api.NewClient(clientConfigFor(h))
 			for _, by := range c.drainers {
 				if _, err := client.Nodes().UpdateDrainOpts("n", &api.DrainOptions{Meta: map[string]string{"drained_by": by}}, nil); err != nil {
 					t.Fatal(err)
@@ -52,7 +52,7 @@ func TestKeptNodeBecomesEligibleAgain(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			if got != c.want {
-				t.Errorf("%+v: it became eligible after %v", c, got)
+				t.Errorf("%+v: the node became eligible after %v", c, got)
 			}
 		})
 	}

@@ -34,8 +34,8 @@ func require(t *testing.T, errs ...error) {
 	}
 }
 
-// collect imitates Nomad's garbage collection.
-func collect(d Dir) error {
+// collectGarbage imitates Nomad's garbage collection.
+func collectGarbage(d Dir) error {
 	_ = unix.Unmount(d.join("task/secrets"), 0)
 	return os.RemoveAll(string(d))
 }
@@ -63,7 +63,7 @@ func TestGuard_EarlyGarbageCollectionLeaksNothing(t *testing.T) {
 		func(d Dir) error { return RecoverGuards(filepath.Dir(string(d))) },
 	} {
 		withGuard(t, func(t *testing.T, d Dir) {
-			_ = collect(d) // fails on the mount points
+			_ = collectGarbage(d) // fails on the mount points
 			require(t, finish(d))
 			mounts, err := mountinfo.GetMounts(mountinfo.PrefixFilter(string(d)))
 			require(t, err)

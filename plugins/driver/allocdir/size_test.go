@@ -25,7 +25,7 @@ func TestSize_CountsOnlyItsOwnFiles(t *testing.T) {
 	}
 	for _, name := range []string{"a/link", "deep"} {
 		if _, err := Size(base, name); err == nil {
-			t.Errorf("%s has a size", name)
+			t.Errorf("Size(%s) succeeded, want an error", name)
 		}
 	}
 }

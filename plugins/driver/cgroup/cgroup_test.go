@@ -17,11 +17,11 @@ import (
 func TestVisible_OmitsCoveredMounts(t *testing.T) {
 	mounts := fmt.Sprintf("cgroup2 %s cgroup2 rw 0 0\ncgroup %[1]s/memory cgroup rw,memory 0 0\n", t.TempDir())
 	if got := visibleMounts(mounts); got != "" {
-		t.Errorf("kept %q", got)
+		t.Errorf("visibleMounts = %q, want none", got)
 	}
 }
 
-func TestModes(t *testing.T) {
+func TestParse_DetectsTheMode(t *testing.T) {
 	for name, c := range map[string]struct {
 		mounts, ownGroups string
 		mode              string
@@ -57,10 +57,10 @@ func TestModes(t *testing.T) {
 func TestGroup_ConfinesNothingWithoutCgroups(t *testing.T) {
 	g, err := Hierarchies{}.Create("x", Limits{MemoryBytes: 1 << 20})
 	if err == nil || g != (Group{}) {
-		t.Errorf("group %+v, %v", g, err)
+		t.Errorf("Create = %+v, %v; want an empty group and an error", g, err)
 	}
 	if pids, err := g.PIDs(); len(pids) > 0 || err != nil {
-		t.Errorf("processes %v, %v", pids, err)
+		t.Errorf("PIDs = %v, %v; want none", pids, err)
 	}
 	if err := g.Kill(); err != nil {
 		t.Error(err)
@@ -76,7 +76,7 @@ func TestJoinThread_ChildrenStartInTheGroup(t *testing.T) {
 	h.v2 = "" // as on a host with only cgroup v1
 	g, err := h.Create(fmt.Sprintf("test-%d", os.Getpid()), Limits{})
 	if err != nil {
-		t.Skipf("no group of version 1 can be made here: %v", err)
+		t.Skipf("cannot create a v1 cgroup: %v", err)
 	}
 	cmd := exec.Command("sleep", "600")
 	started := make(chan error)
@@ -106,15 +106,15 @@ func TestJoinThread_ChildrenStartInTheGroup(t *testing.T) {
 		t.Error(err)
 	}
 	if err != nil || pidsErr != nil || killErr != nil || !slices.Equal(pids, []int{cmd.Process.Pid}) {
-		t.Errorf("the group has %v, %v; %v, %v", pids, pidsErr, err, killErr)
+		t.Errorf("PIDs = %v, %v, want only the child; start error: %v; kill error: %v", pids, pidsErr, err, killErr)
 	}
 	if err == nil {
 		cmd.Wait()
 		if status := cmd.ProcessState.Sys().(syscall.WaitStatus); status.Signal() != syscall.SIGKILL {
-			t.Errorf("it ended with %v", cmd.ProcessState)
+			t.Errorf("the child ended with %v, want SIGKILL", cmd.ProcessState)
 		}
 	}
-	removeSoon(t, g)
+	removeWithRetry(t, g)
 }
 
 // A launcher may create cgroups below the lane's. Its processes still belong to the lane, and the lane's group can
@@ -125,12 +125,12 @@ func TestGroup_IncludesSubgroupsOfLaunchers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			g, err := h.Create(fmt.Sprintf("test-%d-below", os.Getpid()), Limits{})
 			if err != nil {
-				t.Skipf("no such group can be made here: %v", err)
+				t.Skipf("cannot create a cgroup of this version: %v", err)
 			}
-			if g.Keeper != "" { // this process was moved there
+			if g.Keeper != "" { // Create has moved this process into g.Keeper
 				defer os.WriteFile(filepath.Join(h.v2, "cgroup.procs"), []byte("0"), 0)
 			}
-			t.Cleanup(func() { removeSoon(t, g) })
+			t.Cleanup(func() { removeWithRetry(t, g) })
 			below := filepath.Join(cmp.Or(g.V2, g.V1), "container", "payload")
 			if err := os.MkdirAll(below, 0o755); err != nil {
 				t.Fatal(err)

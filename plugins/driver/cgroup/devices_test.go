@@ -15,7 +15,7 @@ import (
 
 // The test creates device files, and a shell in the group tries to open them. No driver is loaded, so opening an
 // allowed device fails with "no such device", and opening any other fails as not permitted.
-func TestOnlyAllowedDevicesCanBeOpened(t *testing.T) {
+func TestAllowDevices_DeniesOtherDevices(t *testing.T) {
 	all := Detect()
 	for name, h := range map[string]Hierarchies{
 		"version 1": {v1: all.v1},
@@ -24,16 +24,16 @@ func TestOnlyAllowedDevicesCanBeOpened(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			g, err := h.Create(fmt.Sprintf("test-%d-devices", os.Getpid()), Limits{})
 			if err != nil {
-				t.Skipf("no such group can be made here: %v", err)
+				t.Skipf("cannot create a cgroup of this version: %v", err)
 			}
-			if g.Keeper != "" { // this process was moved there
+			if g.Keeper != "" { // Create has moved this process into g.Keeper
 				defer os.WriteFile(filepath.Join(h.v2, "cgroup.procs"), []byte("0"), 0)
 			}
-			t.Cleanup(func() { removeSoon(t, g) })
+			t.Cleanup(func() { removeWithRetry(t, g) })
 			dir := t.TempDir()
 			for file, number := range map[string]uint64{"own": unix.Mkdev(195, 4), "other": unix.Mkdev(195, 5), "pty": unix.Mkdev(136, 900000)} {
 				if err := unix.Mknod(filepath.Join(dir, file), unix.S_IFCHR|0o600, int(number)); err != nil {
-					t.Skipf("no device file can be made here: %v", err)
+					t.Skipf("cannot create device files: %v", err)
 				}
 			}
 			if err := unix.Mknod(filepath.Join(dir, "disk"), unix.S_IFBLK|0o600, int(unix.Mkdev(195, 4))); err != nil {
@@ -41,11 +41,11 @@ func TestOnlyAllowedDevicesCanBeOpened(t *testing.T) {
 			}
 			err = g.AllowDevices([]Device{{Major: 1, Minor: 3}, {Major: 195, Minor: 4}, {Major: 136, Minor: AnyMinor}, {Block: true, Major: 7, Minor: AnyMinor}})
 			if errors.Is(err, unix.EPERM) {
-				t.Skipf("devices may not be limited here: %v", err)
+				t.Skipf("this machine does not permit device filters: %v", err)
 			} else if err != nil {
 				t.Fatal(err)
 			}
-			got := open(t, g, dir, "/dev/null", "/dev/zero", "own", "other", "pty", "disk")
+			got := openInGroup(t, g, dir, "/dev/null", "/dev/zero", "own", "other", "pty", "disk")
 			want := "/dev/null: opened\n/dev/zero: Operation not permitted\nown: No such device or address\n" +
 				"other: Operation not permitted\npty: Input/output error\ndisk: Operation not permitted\nmade\n"
 			if got != want {
@@ -55,8 +55,9 @@ func TestOnlyAllowedDevicesCanBeOpened(t *testing.T) {
 	}
 }
 
-// open runs a shell in the group that opens the files, and creates a device file.
-func open(t *testing.T, g Group, dir string, files ...string) string {
+// openInGroup runs a shell in the group that opens the files and creates a device file. It returns one line with the
+// outcome of each operation.
+func openInGroup(t *testing.T, g Group, dir string, files ...string) string {
 	t.Helper()
 	cmd := exec.Command("/bin/sh", "-c", `
 		read begin
@@ -98,19 +99,19 @@ func open(t *testing.T, g Group, dir string, files ...string) string {
 	return out.String()
 }
 
-func removeSoon(t *testing.T, g Group) {
+func removeWithRetry(t *testing.T, g Group) {
 	t.Helper()
 	err := g.Remove()
 	for deadline := time.Now().Add(10 * time.Second); err != nil && time.Now().Before(deadline); err = g.Remove() {
 		time.Sleep(time.Millisecond) // the kernel removes dead processes from the group with a delay
 	}
 	if err != nil {
-		t.Errorf("the group stays: %v", err)
+		t.Errorf("cannot remove the group: %v", err)
 	}
 }
 
-func TestWithoutControlGroupsDevicesAreNotLimited(t *testing.T) {
+func TestAllowDevices_FailsWithoutCgroups(t *testing.T) {
 	if err := (Group{}).AllowDevices(nil); err == nil {
-		t.Error("nothing limits them, and nothing is told")
+		t.Error("AllowDevices succeeded without a cgroup, want an error")
 	}
 }

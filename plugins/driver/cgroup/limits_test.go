@@ -21,7 +21,7 @@ func TestLimitCores_UnusableCpusetIsNotJoined(t *testing.T) {
 		}
 		var g Group
 		if err := g.applyLimits(Hierarchies{v1: map[string]string{"cpuset": task}}, "lane", Limits{Task: task}); err == nil || g != (Group{}) {
-			t.Errorf("%s: group %+v, %v", name, g, err)
+			t.Errorf("%s: got group %+v, %v; want an empty group and an error", name, g, err)
 		}
 	}
 }

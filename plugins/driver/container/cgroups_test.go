@@ -13,8 +13,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// enterLaneGroups moves this process, and thus the containers that it starts, into the cgroups of a lane. They are
-// limited to 3 GiB of memory, and to the core that it returns.
+// enterLaneGroups moves this process, and thus the containers that it starts, into the cgroups of a lane. The cgroups
+// are limited to 3 GiB of memory and to one core. The function returns that core.
 func (l lab) enterLaneGroups() (core string) {
 	limits := cgroup.Limits{MemoryBytes: 3 << 30, Cores: strconv.Itoa(process.UsableCPUs().List()[0])}
 	name := fmt.Sprintf("test-%d-container", os.Getpid())
@@ -24,7 +24,7 @@ func (l lab) enterLaneGroups() (core string) {
 	if !cgroups.IsCgroup2UnifiedMode() {
 		origins = []string{"/sys/fs/cgroup/unified" + before[""], "/sys/fs/cgroup/memory" + before["memory"], "/sys/fs/cgroup/cpuset" + before["cpuset"]}
 		limits.Task = filepath.Join(origins[2], name) // Nomad normally creates this cgroup
-		l.host(fmt.Sprintf("mkdir %[1]s; cat %[1]s/../cpuset.mems >%[1]s/cpuset.mems", limits.Task))
+		l.runOnHost(fmt.Sprintf("mkdir %[1]s; cat %[1]s/../cpuset.mems >%[1]s/cpuset.mems", limits.Task))
 		l.Cleanup(func() { l.must(cgroups.RemovePath(limits.Task)) })
 	}
 	enter := func(dirs ...string) {
@@ -49,10 +49,10 @@ func TestCgroups_ShowTheLanesLimits(t *testing.T) {
 	core := l.enterLaneGroups()
 	c := l.create(l.open(Config{}))
 	// Ray reads these fixed paths, in get_system_memory and _get_docker_cpus.
-	l.want(c, `cd /sys/fs/cgroup
+	l.requireOutput(c, `cd /sys/fs/cgroup
 		if [ -e memory/memory.limit_in_bytes ]; then cat memory/memory.limit_in_bytes cpuset/cpuset.cpus; else cat memory.max cpuset.cpus; fi`,
 		"3221225472 "+core)
-	l.want(c, ownCgroups, "")
+	l.requireOutput(c, ownCgroups, "")
 }
 
 // ownCgroups is a script that fails unless the container is at the root of each hierarchy, by every method that
@@ -84,11 +84,11 @@ func TestCgroups_Layouts(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := lab{t, l.dir}
-			l.host(`mkdir -p saved; mount --rbind /sys/fs/cgroup saved; umount -l /sys/fs/cgroup
+			l.runOnHost(`mkdir -p saved; mount --rbind /sys/fs/cgroup saved; umount -l /sys/fs/cgroup
 				v2=$PWD/saved; [ -e $v2/cgroup.procs ] || v2=$v2/unified
 				` + layout.mount)
-			defer l.host("umount -l /sys/fs/cgroup; mount --rbind saved /sys/fs/cgroup; umount -l saved")
-			l.want(l.create(l.open(Config{User: "app"})), ownCgroups+"; cat "+layout.own+"/cgroup.type # which the root lacks", "domain")
+			defer l.runOnHost("umount -l /sys/fs/cgroup; mount --rbind saved /sys/fs/cgroup; umount -l saved")
+			l.requireOutput(l.create(l.open(Config{User: "app"})), ownCgroups+"; cat "+layout.own+"/cgroup.type # which the root lacks", "domain")
 		})
 	}
 }

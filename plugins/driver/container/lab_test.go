@@ -73,7 +73,7 @@ func newLab(t *testing.T) lab {
 	dir, err := os.MkdirTemp(os.Getenv(envLab), "")
 	l := lab{t, dir}
 	l.must(cmp.Or(err, Check(dir), os.Chmod(dir, 0o755)))
-	l.host(`mkdir -p base/bin base/etc base/home/app base/root; mkdir -m 1777 base/tmp; mkdir -m 700 private
+	l.runOnHost(`mkdir -p base/bin base/etc base/home/app base/root; mkdir -m 1777 base/tmp; mkdir -m 700 private
 		programs=$(for p in sh cat chown id ls mkdir mount readlink rm setpriv stat touch; do command -v $p; done)
 		cp $programs base/bin; cp --parents $(ldd $programs | grep -o '/[^ ]*\.so[^ ]*' | sort -u) base
 		cd base; cp bin/id bin/sudo-id; chmod 4755 bin/sudo-id
@@ -93,15 +93,15 @@ func (l lab) must(err error) {
 
 func (l lab) path(name string) string { return filepath.Join(l.dir, name) }
 
-// output runs a command and returns the words of its output. It fails the test if the command fails.
+// output runs a command and returns its output, with all white space collapsed. It fails the test if the command fails.
 func (l lab) output(c process.Command) string {
 	l.Helper()
 	r, w, err := os.Pipe()
 	l.must(err)
 	defer r.Close()
-	reached, err := spawner.Prepare(c)
+	prepared, err := spawner.Prepare(c)
 	l.must(err)
-	child, err := reached.Start(w, w)
+	child, err := prepared.Start(w, w)
 	l.must(cmp.Or(err, w.Close()))
 	out, _ := io.ReadAll(r)
 	<-child.Done()
@@ -111,14 +111,14 @@ func (l lab) output(c process.Command) string {
 	return strings.Join(strings.Fields(string(out)), " ")
 }
 
-func (l lab) host(script string) string {
+func (l lab) runOnHost(script string) string {
 	l.Helper()
 	return l.output(process.Command{Path: "/bin/sh", Argv: []string{"sh", "-ec", script}, Dir: l.dir, Env: []string{"PATH=" + process.DefaultPath}})
 }
 
-// want runs a script in a container, and checks its output. The script can call "denied COMMAND", which fails unless
-// COMMAND fails.
-func (l lab) want(c *Container, script, want string, env ...string) {
+// requireOutput runs a script in a container, and checks its output. The script can call "denied COMMAND", which
+// fails unless COMMAND fails.
+func (l lab) requireOutput(c *Container, script, want string, env ...string) {
 	l.Helper()
 	const denied = `denied() { if ("$@") 2>/dev/null; then echo "allowed: $*"; exit 1; fi; }; `
 	if got := l.output(c.Command(process.Command{Argv: []string{"sh", "-ec", denied + script}, Dir: "/", Env: append(env, "PATH=/bin")})); got != want {

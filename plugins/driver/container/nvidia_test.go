@@ -2,7 +2,8 @@ package container
 
 import "testing"
 
-// library PATH SONAME TEXT [NOTE] builds a library that prints TEXT when it is loaded.
+// library defines the shell function "library PATH SONAME TEXT [NOTE]", which builds a library that prints TEXT when
+// it is loaded.
 const library = `library() {
 	mkdir -p ${1%/*}
 	echo "int puts(const char *); __attribute__((constructor)) static void f(void) { puts(\"$3\"); }" | gcc -xc - -shared -fPIC -Wl,-soname,$2 -o $1
@@ -13,12 +14,12 @@ const library = `library() {
 }
 `
 
-// withDriver installs a fake driver of branch 570 on the host, and adds the program load, which opens libraries, to
-// the layer "base". The script runs before the linker's cache is built. The files that it creates in etc and share
-// appear in /etc and /usr/share.
-func (l lab) withDriver(script string) {
+// installFakeDriver installs a fake NVIDIA driver of branch 570 on the host, and adds the program load, which opens
+// libraries, to the layer "base". The script runs before the linker's cache is built. The files that it creates in
+// etc and share appear in /etc and /usr/share.
+func (l lab) installFakeDriver(script string) {
 	l.Helper()
-	l.host(library + `
+	l.runOnHost(library + `
 		library host/libcuda.so.570.86.10 libcuda.so.1 host-cuda
 		echo 'void *dlopen(char *, int); int puts(const char *); int main(int n, char **a) { while (*++a) dlopen(*a, 2) || puts("none"); }' | gcc -xc - -o base/bin/load -ldl
 		mkdir etc share
@@ -27,13 +28,13 @@ func (l lab) withDriver(script string) {
 		mount -t overlay overlay -o ro,lowerdir=$PWD/etc:/etc /etc
 		mount -t overlay overlay -o ro,lowerdir=$PWD/share:/usr/share /usr/share
 		mount -t tmpfs tmpfs /proc/driver`)
-	l.Cleanup(func() { l.host("umount -l /etc /usr/share /proc/driver") })
+	l.Cleanup(func() { l.runOnHost("umount -l /etc /usr/share /proc/driver") })
 }
 
 // The expected choices are those of the NVIDIA Container Toolkit 1.20.
 func TestDriver_LibraryOrder(t *testing.T) {
 	l := newLab(t)
-	l.withDriver(`
+	l.installFakeDriver(`
 		library host/libnvidia-ml.so.570.86.10 libnvidia-ml.so.1 host-nvml
 		library host/libGLX.so.0.0.0 libGLX.so.0 host-glx
 		library own/usr/lib/libGLX.so.0.0.0 libGLX.so.0 own-glx
@@ -56,7 +57,7 @@ func TestDriver_LibraryOrder(t *testing.T) {
 		{"listed", Config{}, "compat none"},
 		{"unlisted", Config{}, "host-cuda none"},
 	} {
-		l.want(l.create(l.open(c.Config, c.layer)), "load libnvidia-ml.so.1 libcuda.so.1 libGLX.so.0; [ -f "+DriverDir+"/libcuda.so ] # "+c.layer,
+		l.requireOutput(l.create(l.open(c.Config, c.layer)), "load libnvidia-ml.so.1 libcuda.so.1 libGLX.so.0; [ -f "+DriverDir+"/libcuda.so ] # "+c.layer,
 			"host-nvml "+c.want, "LD_LIBRARY_PATH=/usr/local/nvidia/lib:/usr/local/nvidia/lib64")
 	}
 }
@@ -71,7 +72,7 @@ func TestDriver_NGC(t *testing.T) {
 			touch .570.86.10.node.checked; load libcuda.so.1`
 	)
 	l := newLab(t)
-	l.withDriver(`cp /bin/ln base/bin
+	l.installFakeDriver(`cp /bin/ln base/bin
 		ngc() {
 			library $1/usr/local/cuda-13/compat/lib.real/libcuda.so.$2 libcuda.so.1 compat "$3"
 			chmod 777 $1/usr/local/cuda-13/compat; ln -s /usr/local/cuda-13 $1/usr/local/cuda
@@ -79,25 +80,25 @@ func TestDriver_NGC(t *testing.T) {
 		ngc newer 580.65.06; ngc older 550.54.15; ngc unlisted 580.65.06 '{"Driver":[535,550]}'
 		ngc committed 580.65.06; ln -s lib.real committed/usr/local/cuda-13/compat/lib`)
 	for layer, want := range map[string]string{"newer": "compat", "committed": "compat", "older": "host-cuda", "unlisted": "host-cuda"} {
-		l.want(l.create(l.open(Config{}, layer)), "load libcuda.so.1 # "+layer, want, searchPath)
+		l.requireOutput(l.create(l.open(Config{}, layer)), "load libcuda.so.1 # "+layer, want, searchPath)
 	}
 	for _, user := range []Config{{}, {User: "app"}, {HostUser: true}} {
 		r := l.open(user, "newer")
 		works, fails := l.create(r), l.create(r)
-		l.want(works, entrypoint, "compat", searchPath, "WORKS=yes")
-		l.want(fails, entrypoint, "host-cuda", searchPath, "WORKS=no")
+		l.requireOutput(works, entrypoint, "compat", searchPath, "WORKS=yes")
+		l.requireOutput(fails, entrypoint, "host-cuda", searchPath, "WORKS=no")
 	}
 }
 
 // On a GeForce, the compatibility library fails with CUDA's error 804.
 func TestDriver_GeForceKeepsTheHostsLibrary(t *testing.T) {
 	l := newLab(t)
-	l.withDriver(`library cuda/usr/local/cuda/compat/libcuda.so.580.65.06 libcuda.so.1 compat
+	l.installFakeDriver(`library cuda/usr/local/cuda/compat/libcuda.so.580.65.06 libcuda.so.1 compat
 		library ngc/usr/local/cuda/compat/lib.real/libcuda.so.580.65.06 libcuda.so.1 compat`)
 	for model, want := range map[string]string{"NVIDIA GeForce RTX 4090": "host-cuda", "NVIDIA H100 80GB HBM3": "compat"} {
-		l.host(`gpu=/proc/driver/nvidia/gpus/0000:01:00.0; mkdir -p $gpu; printf 'Model: \t\t ` + model + `\nIRQ:   \t\t 150\n' >$gpu/information`)
+		l.runOnHost(`gpu=/proc/driver/nvidia/gpus/0000:01:00.0; mkdir -p $gpu; printf 'Model: \t\t ` + model + `\nIRQ:   \t\t 150\n' >$gpu/information`)
 		for _, layer := range []string{"cuda", "ngc"} {
-			l.want(l.create(l.open(Config{}, layer)), "load libcuda.so.1 # "+layer+" on "+model, want, "LD_LIBRARY_PATH=/usr/local/cuda/compat/lib")
+			l.requireOutput(l.create(l.open(Config{}, layer)), "load libcuda.so.1 # "+layer+" on "+model, want, "LD_LIBRARY_PATH=/usr/local/cuda/compat/lib")
 		}
 	}
 }
@@ -105,7 +106,7 @@ func TestDriver_GeForceKeepsTheHostsLibrary(t *testing.T) {
 // The loaders of Vulkan, EGL and OpenCL pass the name in a manifest to dlopen. NVIDIA's RPM writes an absolute path there.
 func TestDriver_Manifests(t *testing.T) {
 	l := newLab(t)
-	l.withDriver(`cp /bin/sed base/bin; cp --parents $(ldd /bin/sed | grep -o '/[^ ]*\.so[^ ]*') base
+	l.installFakeDriver(`cp /bin/sed base/bin; cp --parents $(ldd /bin/sed | grep -o '/[^ ]*\.so[^ ]*') base
 		library host/libGLX_nvidia.so.570.86.10 libGLX_nvidia.so.0 vulkan
 		library host/libEGL_nvidia.so.570.86.10 libEGL_nvidia.so.0 egl
 		library host/libnvidia-present.so.570.86.10 libnvidia-present.so.1 layer
@@ -124,6 +125,6 @@ func TestDriver_Manifests(t *testing.T) {
 		"/etc/vulkan/implicit_layer.d/nvidia_layers.json": "layer",
 		"/etc/OpenCL/vendors/nvidia.icd":                  "opencl",
 	} {
-		l.want(c, `load $(sed 's/.*library_path": "//; s/".*//' `+manifest+`); true`, want)
+		l.requireOutput(c, `load $(sed 's/.*library_path": "//; s/".*//' `+manifest+`); true`, want)
 	}
 }

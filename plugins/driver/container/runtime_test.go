@@ -14,12 +14,12 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// withAndWithoutIDMapping also runs a test with its layers on ramfs, which has no ID-mapped mounts.
+// withAndWithoutIDMapping runs a test twice: normally, and with its layers on ramfs, which has no ID-mapped mounts.
 func withAndWithoutIDMapping(t *testing.T, test func(lab)) {
-	t.Run("mapped", func(t *testing.T) { test(newLab(t)) })
-	t.Run("changed", func(t *testing.T) {
+	t.Run("ID-mapped", func(t *testing.T) { test(newLab(t)) })
+	t.Run("chowned", func(t *testing.T) {
 		l := newLab(t)
-		l.host("mv base disk; mkdir base; mount -t ramfs ramfs base; cp -a disk/. base")
+		l.runOnHost("mv base disk; mkdir base; mount -t ramfs ramfs base; cp -a disk/. base")
 		if !l.open(Config{}).image.metacopy {
 			t.Fatal("ramfs has ID-mapped mounts")
 		}
@@ -29,22 +29,22 @@ func withAndWithoutIDMapping(t *testing.T, test func(lab)) {
 
 func TestCreate_LocatesTheStartAndHomeDirectoriesInTheLayer(t *testing.T) {
 	l := newLab(t)
-	l.host("ln -s /home/app base/work")
+	l.runOnHost("ln -s /home/app base/work")
 	r := l.open(Config{User: "app"})
 	c, err := r.Create(l.Context(), Spec{Dir: "/work", Program: "sh"})
 	l.must(err)
-	l.want(c, "echo weights >/work/model", "")
+	l.requireOutput(c, "echo weights >/work/model", "")
 	if c.Dir != "/home/app" || c.Home != "/home/app" {
-		t.Errorf("it starts in %q, and its home is %q", c.Dir, c.Home)
+		t.Errorf("Dir = %q and Home = %q, want /home/app for both", c.Dir, c.Home)
 	}
-	if got := l.host("cat " + c.Layer + c.Dir + "/*"); got != "weights" {
+	if got := l.runOnHost("cat " + c.Layer + c.Dir + "/*"); got != "weights" {
 		t.Errorf("the layer has %q", got)
 	}
 }
 
 func TestRuntime_Users(t *testing.T) {
 	withAndWithoutIDMapping(t, func(l lab) {
-		l.host("mkdir -m 1777 volume")
+		l.runOnHost("mkdir -m 1777 volume")
 		for _, c := range []struct {
 			Config
 			script, want string
@@ -59,12 +59,12 @@ func TestRuntime_Users(t *testing.T) {
 			{Config{HostUser: true, Host: &process.Credential{}}, "id -u; cat /home/app/file; denied chown 5 /bin/sh", "0 app"},
 		} {
 			r := l.open(c.Config)
-			l.want(l.create(r, Bind{Source: l.path("volume"), Target: "/volume"}), c.script+"; touch /volume/new", c.want)
-			if got, host := l.host("stat -c %u:%g volume/new; rm volume/new"), r.cfg.Host; got != fmt.Sprintf("%d:%d", host.UID, host.GID) {
-				l.Errorf("%+v: on the host, its file belongs to %s", c.Config, got)
+			l.requireOutput(l.create(r, Bind{Source: l.path("volume"), Target: "/volume"}), c.script+"; touch /volume/new", c.want)
+			if got, host := l.runOnHost("stat -c %u:%g volume/new; rm volume/new"), r.cfg.Host; got != fmt.Sprintf("%d:%d", host.UID, host.GID) {
+				l.Errorf("%+v: on the host, the container's file belongs to %s", c.Config, got)
 			}
 		}
-		if got := l.host("stat -c %u base/root/file; [ ! -e base/bin/x ]"); got != "0" {
+		if got := l.runOnHost("stat -c %u base/root/file; [ ! -e base/bin/x ]"); got != "0" {
 			l.Errorf("a container has changed the layer's owner to %s", got)
 		}
 	})
@@ -72,14 +72,14 @@ func TestRuntime_Users(t *testing.T) {
 
 func TestRuntime_RootHasOnlyItsTenantsRights(t *testing.T) {
 	l := newLab(t)
-	l.host(fmt.Sprintf(`mkdir -m 1777 volume; echo public >private/file; cp base/bin/id volume; chmod 4755 volume/id
+	l.runOnHost(fmt.Sprintf(`mkdir -m 1777 volume; echo public >private/file; cp base/bin/id volume; chmod 4755 volume/id
 		umask 027; cd volume; echo secret >of-root; echo shared >of-group; chgrp %d of-group; echo own >own; chown %d own`, tenantGroup, tenantID))
 	volume := Bind{Source: l.path("volume"), Target: "/volume", OfHost: true}
 	other := l.open(Config{Host: &process.Credential{UID: tenantID + 1, GID: tenantID + 1}, SubordinateIDs: subordinate + gang.SubordinateIDs})
-	l.want(l.create(other, volume), "umask 027; cd /volume; echo secret >of-tenant; echo secret >of-app; chown app:app of-app", "")
+	l.requireOutput(l.create(other, volume), "umask 027; cd /volume; echo secret >of-tenant; echo secret >of-app; chown app:app of-app", "")
 
 	r := l.open(Config{})
-	l.want(l.create(r, volume, Bind{Source: volume.Source, Target: "/ro", ReadOnly: true}), `cd /volume; cat own of-group; ./id -u
+	l.requireOutput(l.create(r, volume, Bind{Source: volume.Source, Target: "/ro", ReadOnly: true}), `cd /volume; cat own of-group; ./id -u
 		for f in of-root of-tenant of-app; do
 			denied cat $f; denied chown root $f; denied rm -f $f; denied setpriv --reuid app --regid app --clear-groups cat $f
 		done
@@ -88,95 +88,95 @@ func TestRuntime_RootHasOnlyItsTenantsRights(t *testing.T) {
 	// The file is readable, but its directory is not.
 	_, err := r.Create(t.Context(), Spec{Binds: []Bind{{Source: l.path("private/file"), Target: "/file", OfHost: true, Create: true}}, Dir: "/", Program: "sh"})
 	if !errors.As(err, new(*InputError)) {
-		t.Errorf("a bind below a closed directory: %v", err)
+		t.Errorf("bind below an inaccessible directory: got %v, want an InputError", err)
 	}
 }
 
 func TestContainer_VariablesApplyOnlyInside(t *testing.T) {
 	l := newLab(t)
 	// The host's loader would complain that it cannot find the library.
-	l.host("gcc -shared -nostdlib -xc /dev/null -o base/inside.so")
-	l.want(l.create(l.open(Config{})), "echo $LD_PRELOAD", "/inside.so", "LD_PRELOAD=/inside.so")
+	l.runOnHost("gcc -shared -nostdlib -xc /dev/null -o base/inside.so")
+	l.requireOutput(l.create(l.open(Config{})), "echo $LD_PRELOAD", "/inside.so", "LD_PRELOAD=/inside.so")
 }
 
 func TestRuntime_RanksShareOnlyTemporaryFiles(t *testing.T) {
 	l := newLab(t)
 	r := l.open(Config{})
 	first, second := l.create(r), l.create(r)
-	l.want(first, "echo own >/own; echo shared >/tmp/new; echo too >/var/tmp/new; readlink /proc/self/ns/user >/tmp/users", "")
-	l.want(second, `cat /tmp/file /tmp/new /var/tmp/new; [ ! -e /own ]; [ "$(readlink /proc/self/ns/user)" = "$(cat /tmp/users)" ]`, "image shared too")
-	l.want(first, "cat /own", "own")
+	l.requireOutput(first, "echo own >/own; echo shared >/tmp/new; echo too >/var/tmp/new; readlink /proc/self/ns/user >/tmp/users", "")
+	l.requireOutput(second, `cat /tmp/file /tmp/new /var/tmp/new; [ ! -e /own ]; [ "$(readlink /proc/self/ns/user)" = "$(cat /tmp/users)" ]`, "image shared too")
+	l.requireOutput(first, "cat /own", "own")
 	l.must(r.Clear())
-	l.want(l.create(r), "ls /tmp /var/tmp; [ ! -e /own ]", "/tmp: file /var/tmp:")
+	l.requireOutput(l.create(r), "ls /tmp /var/tmp; [ ! -e /own ]", "/tmp: file /var/tmp:")
 }
 
 func TestRuntime_ManyLayers(t *testing.T) {
 	withAndWithoutIDMapping(t, func(l lab) {
 		// Each layer replaces one file, adds one, and deletes the one that the layer below has added.
-		l.host(`for i in $(seq 250); do mkdir -p $i/d; echo $i >$i/d/last; : >$i/d/$i; mknod $i/d/$((i-1)) c 0 0; done`)
-		layers := append([]string{"250"}, strings.Fields(l.host("seq 250"))...)
-		l.want(l.create(l.open(Config{}, layers...)), "ls /d; cat /d/last", "250 last 250")
+		l.runOnHost(`for i in $(seq 250); do mkdir -p $i/d; echo $i >$i/d/last; : >$i/d/$i; mknod $i/d/$((i-1)) c 0 0; done`)
+		layers := append([]string{"250"}, strings.Fields(l.runOnHost("seq 250"))...)
+		l.requireOutput(l.create(l.open(Config{}, layers...)), "ls /d; cat /d/last", "250 last 250")
 	})
 }
 
 func TestRuntime_LinksStayInTheImage(t *testing.T) {
 	l := newLab(t)
-	l.host(`mkdir -m 777 outside; echo data >file; echo 'host:x:5:5::/:' >passwd
+	l.runOnHost(`mkdir -m 777 outside; echo data >file; echo 'host:x:5:5::/:' >passwd
 		ln -s $PWD/outside base/mnt; ln -s $PWD/outside/hosts base/etc/hosts; ln -sf $PWD/passwd base/etc/passwd`)
-	l.want(l.create(l.open(Config{}), Bind{Source: l.path("file"), Target: "/mnt/file"}), "cat /mnt/file; id -un", "data root")
-	if got := l.host("ls outside"); got != "" {
+	l.requireOutput(l.create(l.open(Config{}), Bind{Source: l.path("file"), Target: "/mnt/file"}), "cat /mnt/file; id -un", "data root")
+	if got := l.runOnHost("ls outside"); got != "" {
 		t.Errorf("the set-up created %s on the host", got)
 	}
 	if _, err := Open(t.Context(), spawner, l.config(Config{User: "host"})); !errors.As(err, new(*InputError)) {
-		t.Errorf("a user of the host's file: %v", err)
+		t.Errorf("user from the host's passwd file: got %v, want an InputError", err)
 	}
 }
 
 func TestRuntime_RejectsInvalidSpecs(t *testing.T) {
 	l := newLab(t)
-	l.host("mkdir task empty; touch file; ln -s / base/top")
+	l.runOnHost("mkdir task empty; touch file; ln -s / base/top")
 	r := l.open(Config{})
 	task := Bind{Source: l.path("task"), Target: l.path("task")}
 	for name, spec := range map[string]Spec{
-		"missing program":       {Program: "python"},
-		"program outside PATH":  {Program: "sh", Dir: "/bin", SearchPath: "/usr/bin"},
-		"not executable":        {Program: "/etc/passwd"},
-		"source is a socket":    {Binds: []Bind{{Source: "/dev/stderr", Target: "/log", Create: true}}},
-		"working directory":     {Dir: "/bin/sh"},
-		"missing source":        {Binds: []Bind{{Source: l.path("missing"), Target: "/x", Create: true}}},
-		"file over a directory": {Binds: []Bind{{Source: l.path("file"), Target: "/home"}}},
-		"over the root":         {Binds: []Bind{{Source: l.path("empty"), Target: "/top"}}},
-		"over the task":         {Binds: []Bind{task, {Source: l.path("empty"), Target: l.dir}}, Keep: []string{task.Target}},
+		"missing program":               {Program: "python"},
+		"program outside PATH":          {Program: "sh", Dir: "/bin", SearchPath: "/usr/bin"},
+		"not executable":                {Program: "/etc/passwd"},
+		"source is a socket":            {Binds: []Bind{{Source: "/dev/stderr", Target: "/log", Create: true}}},
+		"working directory is a file":   {Dir: "/bin/sh"},
+		"missing source":                {Binds: []Bind{{Source: l.path("missing"), Target: "/x", Create: true}}},
+		"file over a directory":         {Binds: []Bind{{Source: l.path("file"), Target: "/home"}}},
+		"bind hides the root":           {Binds: []Bind{{Source: l.path("empty"), Target: "/top"}}},
+		"bind hides the task directory": {Binds: []Bind{task, {Source: l.path("empty"), Target: l.dir}}, Keep: []string{task.Target}},
 	} {
 		spec.Program = cmp.Or(spec.Program, "sh")
 		spec.Dir = cmp.Or(spec.Dir, "/")
 		if _, err := r.Create(t.Context(), spec); !errors.As(err, new(*InputError)) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want an InputError", name, err)
 		}
 	}
 }
 
 func TestRuntime_WritableBindBelowAReadOnlyOne(t *testing.T) {
 	l := newLab(t)
-	l.host("install -d -m 777 nfs nfs/saves")
+	l.runOnHost("install -d -m 777 nfs nfs/saves")
 	nfs := Bind{Source: l.path("nfs"), Target: "/nfs", ReadOnly: true}
 	saves := Bind{Source: l.path("nfs/saves"), Target: "/nfs/saves"}
-	l.want(l.create(l.open(Config{}), saves, nfs, saves), "cd /nfs; touch saves/a; touch b 2>/dev/null || echo * */*", "saves saves/a")
+	l.requireOutput(l.create(l.open(Config{}), saves, nfs, saves), "cd /nfs; touch saves/a; touch b 2>/dev/null || echo * */*", "saves saves/a")
 }
 
 func TestRuntime_KeepsTheTenantsGroups(t *testing.T) {
 	l := newLab(t)
-	l.host("install -d -m 2770 -g 70000 team")
+	l.runOnHost("install -d -m 2770 -g 70000 team")
 	r := l.open(Config{Host: &process.Credential{UID: 1500, GID: 1500, Groups: []int{1500, 44, 70000}}})
-	l.want(l.create(r, Bind{Source: l.path("team"), Target: "/team"}), "cd /team; touch a b; chown app a; chown :44 b", "")
-	if got := l.host("stat -c %g team/a team/b"); got != "70000 44" {
+	l.requireOutput(l.create(r, Bind{Source: l.path("team"), Target: "/team"}), "cd /team; touch a b; chown app a; chown :44 b", "")
+	if got := l.runOnHost("stat -c %g team/a team/b"); got != "70000 44" {
 		t.Errorf("on the host, the files have the groups %s", got)
 	}
 }
 
 func TestContainer_DeletedFilesCountForDiskPressure(t *testing.T) {
 	l := newLab(t)
-	l.host("head -c 8M /dev/urandom >base/large; cp /bin/sleep base/bin")
+	l.runOnHost("head -c 8M /dev/urandom >base/large; cp /bin/sleep base/bin")
 	r := l.open(Config{})
 	pid, err := strconv.Atoi(l.output(l.create(r).Command(process.Command{
 		Argv: []string{"sh", "-ec", "exec 3>/tmp/x; rm /tmp/x; cat /large >&3; sleep 600 >&3 2>&3 & echo $!"}, Dir: "/",

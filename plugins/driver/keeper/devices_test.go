@@ -50,10 +50,10 @@ func TestGPUs_DevicesOfALane(t *testing.T) {
 		want    string
 		warning string
 	}{
-		"assigned channel":      {tenant: "acme", runAs: true, want: "channel1" + uvm + "elsewhere/1"},
-		"tenant without one":    {tenant: "other", runAs: true, want: "channel0" + uvm + "elsewhere/0"},
-		"lane for many tenants": {tenant: "acme", want: "channel0" + uvm + "elsewhere/0"},
-		"operator opens all": {
+		"assigned channel":         {tenant: "acme", runAs: true, want: "channel1" + uvm + "elsewhere/1"},
+		"tenant without a channel": {tenant: "other", runAs: true, want: "channel0" + uvm + "elsewhere/0"},
+		"lane for many tenants":    {tenant: "acme", want: "channel0" + uvm + "elsewhere/0"},
+		"operator allows all channels": {
 			devices: []string{"/dev/nvidia-caps-imex-channels/*"}, want: "channel0 channel2" + uvm + "elsewhere/0 elsewhere/2",
 		},
 		"module is missing": {
@@ -63,7 +63,7 @@ func TestGPUs_DevicesOfALane(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			root := t.TempDir()
-			spawner := theSpawner(t)
+			spawner := sharedSpawner(t)
 			defer spawner.Reset()
 			runShell(t, root, newGPUNode+"\n"+c.script)
 			k := newTestKeeper(t, lane.Config{RunAsTenant: c.runAs})
@@ -107,7 +107,7 @@ func newDeviceGroup(t *testing.T) (group cgroup.Group, dir string) {
 	return group, dir
 }
 
-// runShell returns the words that a script prints, in the view of the ranks.
+// runShell runs a script in the ranks' mount namespace, and returns its output with all white space collapsed.
 func runShell(t *testing.T, dir, script string) string {
 	t.Helper()
 	r, w, err := os.Pipe()
@@ -116,7 +116,7 @@ func runShell(t *testing.T, dir, script string) string {
 	}
 	defer r.Close()
 	command := process.Command{Path: "/bin/sh", Argv: []string{"sh", "-ec", script}, Dir: dir, Env: []string{"PATH=" + process.DefaultPath}}
-	prepared, err := theSpawner(t).Prepare(command)
+	prepared, err := sharedSpawner(t).Prepare(command)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-func TestErrorLine(t *testing.T) {
+func TestErrorLine_FindsTheRootCause(t *testing.T) {
 	const (
 		raised   = "[rank1]: KeyError: 'learning_rate'"
 		peer     = "[rank0]: RuntimeError: Connection closed by peer"
@@ -79,10 +79,10 @@ func TestLastLine_IsValidUTF8(t *testing.T) {
 		select {
 		case <-r.done:
 		case <-time.After(10 * time.Second):
-			t.Fatal("the output does not end")
+			t.Fatal("timed out waiting for the end of the output")
 		}
 		if got := r.lastLine(); got != want {
-			t.Errorf("of %q the last line is %q, want %q", written, got, want)
+			t.Errorf("output %q: the last line is %q, want %q", written, got, want)
 		}
 	}
 }

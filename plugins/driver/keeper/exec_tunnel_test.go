@@ -11,14 +11,14 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
-// dialFunc is a port that is always open.
+// dialFunc is a fake port that is always open, and that calls the function to connect.
 type dialFunc func() net.Conn
 
 func (dialFunc) Check() error                             { return nil }
 func (f dialFunc) Dial(context.Context) (net.Conn, error) { return f(), nil }
 
 func TestAttemptPort_NeverReachesTheLanesNextGang(t *testing.T) {
-	k, run := newSpawnLane(t)
+	k, run := newExecLane(t)
 	k.open(t, run)
 	near, far := net.Pipe()
 	port := attemptPort{&execSession{commands: k.extraCommands, attempt: machine.AttemptOf(run)}, dialFunc(func() net.Conn {

@@ -17,7 +17,7 @@ import (
 
 // A log collector opens the FIFO and reads until EOF. It must reach EOF when the lane ends, even if the ranks never
 // wrote a line.
-func TestForwarderOpensFIFOWithoutLines(t *testing.T) {
+func TestForwarder_OpensFIFOWithoutLines(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "stdout.fifo")
 	if err := unix.Mkfifo(path, 0o600); err != nil {
 		t.Fatal(err)
@@ -43,7 +43,7 @@ func TestForwarderOpensFIFOWithoutLines(t *testing.T) {
 	for _, step := range []struct {
 		what string
 		done chan struct{}
-	}{{"opened", opened}, {"at its end", ended}} {
+	}{{"opened", opened}, {"at EOF", ended}} {
 		select {
 		case <-step.done:
 		case <-time.After(5 * time.Second):
@@ -54,7 +54,7 @@ func TestForwarderOpensFIFOWithoutLines(t *testing.T) {
 }
 
 // A program prints more than the forwarder holds while the collector is stalled, and one more line later.
-func TestForwarderSurvivesABurstWhileTheCollectorIsStalled(t *testing.T) {
+func TestForwarder_SurvivesABurstWhileTheCollectorIsStalled(t *testing.T) {
 	const printed = 15000
 	path := filepath.Join(t.TempDir(), "stdout.fifo")
 	if err := unix.Mkfifo(path, 0o600); err != nil {
@@ -98,7 +98,7 @@ func TestForwarderSurvivesABurstWhileTheCollectorIsStalled(t *testing.T) {
 	}
 }
 
-func TestForwarderDropsNothingWhileTheCollectorReads(t *testing.T) {
+func TestForwarder_DropsNothingWhileTheCollectorReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const batches = 100
 		batch := []byte(strings.Repeat("a line\n", 10_000))

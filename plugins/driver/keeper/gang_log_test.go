@@ -30,7 +30,7 @@ type recordedStream struct{ strings.Builder }
 
 func (s *recordedStream) Close() error { return s.WriteByte('$') }
 
-func TestUnreadOutputStaysWithItsRun(t *testing.T) {
+func TestTap_UnreadOutputStaysWithItsRun(t *testing.T) {
 	read, write, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
@@ -114,7 +114,7 @@ func TestGangLog_AttemptEndsDuringOutage(t *testing.T) {
 		<-g.uploads[0].ctx.Done()
 	})
 	if segments, err := os.ReadDir(filepath.Join(dir, "logs")); len(segments) != 1 {
-		t.Errorf("stored %v: %v", segments, err)
+		t.Errorf("got log segments %v, %v; want one", segments, err)
 	}
 }
 
@@ -185,7 +185,7 @@ func TestGangLog_OutlastsAKilledKeeper(t *testing.T) {
 		g.writeNotice("uploaded")
 		time.Sleep(time.Second)
 		g.writeNotice("deferred")
-		// From here on, the keeper has no files, as if it had died.
+		// This takes the keeper's log files away, as the driver plugin does after a keeper has died.
 		mustSucceed(t, spool.KeepAbandonedLogs(alloc, laneDir))
 	})
 	uploadSpool(t, state)
@@ -195,6 +195,6 @@ func TestGangLog_OutlastsAKilledKeeper(t *testing.T) {
 	page, err := ranklog.Reader{Store: store}.Read(t.Context(), &gang.Record{ID: "a", Attempt: 1, State: gang.Running}, client.LogQuery{})
 	mustSucceed(t, err)
 	if len(page.Lines) != 2 || page.Lines[1].Text != "gangd: deferred" {
-		t.Errorf("got %v", page.Lines)
+		t.Errorf("got lines %v, want the uploaded and the deferred one", page.Lines)
 	}
 }

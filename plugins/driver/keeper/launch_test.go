@@ -36,7 +36,7 @@ func newTestKeeper(t *testing.T, cfg lane.Config) *keeper {
 	log := hclog.NewNullLogger()
 	k := &keeper{extraCommands: new(extraCommands), dir: dir, cfg: cfg, log: log, output: newOutput(dir, cfg, log), events: make(chan machine.Event, 10)}
 	k.openNVML = func() (gpus.NVML, error) { return unusedGPUs{}, nil }
-	k.hooks = launch.NewChain(dir, cfg, nil, log, k.assemble(theSpawner(t))...)
+	k.hooks = launch.NewChain(dir, cfg, nil, log, k.assemble(sharedSpawner(t))...)
 	return k
 }
 
@@ -52,7 +52,7 @@ func prepareWith(t *testing.T, k *keeper, run *linkpb.Run, only ...launch.Hook) 
 
 func TestHooks_Order(t *testing.T) {
 	var order []string
-	for _, hook := range newTestKeeper(t, lane.Config{}).assemble(theSpawner(t)) {
+	for _, hook := range newTestKeeper(t, lane.Config{}).assemble(sharedSpawner(t)) {
 		order = append(order, strings.TrimPrefix(fmt.Sprintf("%T", hook), "*"))
 	}
 	for reason, sequence := range map[string]string{
@@ -61,7 +61,7 @@ func TestHooks_Order(t *testing.T) {
 		"files belong to the tenant's user":                    "hooks.Isolation hooks.Overrides hooks.Directories hooks.Inputs",
 		"GPU variables and adapters depend on the program":     "hooks.Overrides hooks.Image gpus.Hook hooks.NUMA",
 		"links in the output may use MPI's mount":              "hooks.Directories hooks.MPI hooks.Output",
-		"the files of the hooks are no output":                 "hooks.MPI hooks.JobspecFiles hooks.Containers hooks.Output",
+		"files that hooks create do not count as output":       "hooks.MPI hooks.JobspecFiles hooks.Containers hooks.Output",
 		"a job's files may use any variable":                   "hooks.MasterPort hooks.Directories hooks.MPI hooks.NUMA hooks.JobspecFiles",
 	} {
 		want := strings.Fields(sequence)

@@ -23,11 +23,11 @@ import (
 
 var logMegabytes = flag.Int("log-mb", 100, "how many MB BenchmarkLog prints")
 
-// BenchmarkLog measures a rank's output on its way to the lane's file, Nomad's FIFO and a file store, with a
-// secret to mask. The plain copy is cat through a pipe into one file, and sync.
+// BenchmarkLog measures how fast a rank's output reaches the lane's file, Nomad's FIFO and a file store, with a
+// secret to mask. The baseline copies the same output through a pipe into one file, and syncs that file.
 func BenchmarkLog(b *testing.B) {
 	source := filepath.Join(b.TempDir(), "printed")
-	writePrinted(b, source)
+	writeSampleOutput(b, source)
 	var plain, logged, cpu time.Duration
 	for b.Loop() {
 		began := time.Now()
@@ -35,10 +35,10 @@ func BenchmarkLog(b *testing.B) {
 		plain += time.Since(began)
 
 		began = time.Now()
-		cpuBefore := ownCPU(b)
+		cpuBefore := processCPUTime(b)
 		printToLog(b, source)
 		logged += time.Since(began)
-		cpu += ownCPU(b) - cpuBefore
+		cpu += processCPUTime(b) - cpuBefore
 	}
 	b.ReportMetric(plain.Seconds()/float64(b.N), "plain-s")
 	b.ReportMetric(logged.Seconds()/float64(b.N), "gangd-s")
@@ -53,8 +53,8 @@ func mustSucceed(tb testing.TB, err error) {
 	}
 }
 
-// writePrinted writes lines of 100 bytes.
-func writePrinted(b *testing.B, path string) {
+// writeSampleOutput writes lines of 100 bytes.
+func writeSampleOutput(b *testing.B, path string) {
 	megabyte := bytes.Repeat(fmt.Appendf(nil, "%-99s\n", "epoch 3 step 1200 loss 0.4821 lr 0.0003 grad_norm 1.27 tokens_per_second 48211"), 10_000)
 	file, err := os.Create(path)
 	mustSucceed(b, err)
@@ -66,7 +66,7 @@ func writePrinted(b *testing.B, path string) {
 	mustSucceed(b, file.Sync())
 }
 
-func ownCPU(b *testing.B) time.Duration {
+func processCPUTime(b *testing.B) time.Duration {
 	var usage unix.Rusage
 	mustSucceed(b, unix.Getrusage(unix.RUSAGE_SELF, &usage))
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())

@@ -22,7 +22,7 @@ func TestOutput_AwaitsNoCollectorIfNomadLogsAreDisabled(t *testing.T) {
 		}()
 		synctest.Wait()
 		if !flushed {
-			t.Error("the lane's end waits for a log collector")
+			t.Error("flush blocks although there is no log collector")
 		}
 	})
 }

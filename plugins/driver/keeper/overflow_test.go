@@ -15,7 +15,7 @@ import (
 )
 
 // Each overflow is logged once, when the next stream starts.
-func TestDroppedReportsAreLogged(t *testing.T) {
+func TestReplay_LogsDroppedReports(t *testing.T) {
 	var log bytes.Buffer
 	k := &keeper{queue: link.NewQueue(2), log: hclog.New(&hclog.LoggerOptions{Output: &log})}
 	overflow := func(reports int) {
@@ -37,8 +37,8 @@ func TestDroppedReportsAreLogged(t *testing.T) {
 }
 
 // The first refused request is logged, and later the number of refused requests.
-func TestRefusedRequestsAreLogged(t *testing.T) {
-	log := make(lines, 10)
+func TestControl_LogsRefusals(t *testing.T) {
+	log := make(channelWriter, 10)
 	dir := lane.Dir(t.TempDir())
 	l, err := listenControl(dir)
 	if err != nil {
@@ -73,32 +73,32 @@ func TestRefusedRequestsAreLogged(t *testing.T) {
 	}
 	for range 2 {
 		if !refused() {
-			t.Error("more requests are answered than the limit")
+			t.Error("a request beyond the connection limit was served")
 		}
 	}
 	if got := <-log; !strings.Contains(got, "limit=64") {
-		t.Errorf("first logged: %s", got)
+		t.Errorf("first log entry = %s, want the limit", got)
 	}
 	for _, conn := range waiting {
 		conn.Close()
 	}
-	eventually(t, "requests are answered again", func() bool { return !refused() })
+	eventually(t, "requests are served again", func() bool { return !refused() })
 	if got := <-log; !strings.Contains(got, "again: refused=") {
-		t.Errorf("then logged: %s", got)
+		t.Errorf("second log entry = %s, want the number of refused requests", got)
 	}
 	cancel()
 	l.Close()
 	<-served
 	k.requests.Wait()
 	if len(log) > 0 {
-		t.Errorf("and logged: %s", <-log)
+		t.Errorf("unexpected third log entry: %s", <-log)
 	}
 }
 
-// lines is a log writer that sends each entry to the channel.
-type lines chan string
+// channelWriter is a log writer that sends each entry to the channel.
+type channelWriter chan string
 
-func (l lines) Write(p []byte) (int, error) {
+func (l channelWriter) Write(p []byte) (int, error) {
 	l <- string(p)
 	return len(p), nil
 }

@@ -35,7 +35,7 @@ import (
 // newSpawner returns the shared spawner, because a process can have only one.
 var newSpawner = sync.OnceValues(func() (*process.Spawner, error) { return process.NewSpawner(cgroup.Group{}) })
 
-func theSpawner(t *testing.T) *process.Spawner {
+func sharedSpawner(t *testing.T) *process.Spawner {
 	t.Helper()
 	s, err := newSpawner()
 	if err != nil {
@@ -48,14 +48,14 @@ func eventually(t *testing.T, what string, condition func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(10 * time.Second); !condition(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("waited in vain until %s", what)
+			t.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }
 
 func awaitGone(t *testing.T, events <-chan machine.Event) {
 	t.Helper()
-	eventually(t, "all are gone", func() bool {
+	eventually(t, "all processes are gone", func() bool {
 		select {
 		case e := <-events:
 			_, is := e.(machine.ProcessesGone)
@@ -70,18 +70,18 @@ func awaitGone(t *testing.T, events <-chan machine.Event) {
 func TestEnd_WorksWithoutCgroups(t *testing.T) {
 	k := newTestKeeper(t, lane.Config{
 		Command: "/bin/sh",
-		Args:    []string{"-c", `setsid sh -c 'trap "" TERM; echo $$ > losePeer; sleep 600; :' & sleep 600`},
+		Args:    []string{"-c", `setsid sh -c 'trap "" TERM; echo $$ > orphan; sleep 600; :' & sleep 600`},
 	})
 	if _, err := k.ranks.start(k.hooks.Latest(), 0, runner.Attempt{}); err != nil {
 		t.Fatal(err)
 	}
-	losePeer := 0
-	eventually(t, "the losePeer runs", func() bool {
-		content, _ := os.ReadFile(filepath.Join(k.cfg.TaskDir, "losePeer"))
-		losePeer, _ = strconv.Atoi(strings.TrimSpace(string(content)))
-		return losePeer > 0
+	orphan := 0
+	eventually(t, "the orphan process runs", func() bool {
+		content, _ := os.ReadFile(filepath.Join(k.cfg.TaskDir, "orphan"))
+		orphan, _ = strconv.Atoi(strings.TrimSpace(string(content)))
+		return orphan > 0
 	})
-	ref, err := process.Find(losePeer)
+	ref, err := process.Find(orphan)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,10 +91,10 @@ func TestEnd_WorksWithoutCgroups(t *testing.T) {
 	}
 	awaitGone(t, k.events)
 	if ref.Alive() {
-		t.Errorf("process %d lives", losePeer)
+		t.Errorf("process %d is still alive", orphan)
 	}
 	if left, err := process.Descendants(os.Getpid()); err != nil || len(left) > 0 {
-		t.Errorf("left %v, %v", left, err)
+		t.Errorf("remaining descendants: %v, %v", left, err)
 	}
 }
 
@@ -105,7 +105,7 @@ func TestEnd_WaitsForCheckpointUploads(t *testing.T) {
 	k.perform(t.Context(), t0, machine.Terminate{})
 	for i := range 3 {
 		if _, is := (<-k.events).(machine.ProcessesGone); is != (i == 2) {
-			t.Errorf("event %d: the lane is gone: %t", i, is)
+			t.Errorf("event %d is ProcessesGone: %t, want that only for the last event", i, is)
 		}
 	}
 }
@@ -127,13 +127,13 @@ func TestEnd_MarksEarlierExits(t *testing.T) {
 		}
 		k.perform(t.Context(), t0, machine.Terminate{})
 		var e machine.Exited
-		for range 2 { // in any order; wait for both, or the next lane's processes would be killed too
+		for range 2 { // the two events arrive in any order; wait for both, or the next lane's processes would be killed too
 			if exited, is := (<-k.events).(machine.Exited); is {
 				e = exited
 			}
 		}
 		if e.BeforeStop != killed || e.Exit.Signal != syscall.SIGKILL {
-			t.Errorf("killed before: %t; told %+v", killed, e)
+			t.Errorf("killed before the stop: %t; got event %+v", killed, e)
 		}
 	}
 }
@@ -169,7 +169,7 @@ func TestEnd_IgnoresABlockedStart(t *testing.T) {
 	select {
 	case <-ended:
 	case <-time.After(5 * time.Second):
-		t.Error("the end waits for the start")
+		t.Error("Terminate blocks behind the hung start")
 	}
 	awaitGone(t, k.events)
 	defer writer.Close()
@@ -201,16 +201,16 @@ func TestEnd_LogsStuckProcesses(t *testing.T) {
 			err := killUntilGone(ctx, graceful, log,
 				func() []int { return []int{7} }, func([]int) { killed = true })
 			if !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != 25*time.Second {
-				t.Errorf("%s: it ended after %v with %v", name, time.Since(began), err)
+				t.Errorf("%s: killUntilGone returned after %v with %v", name, time.Since(began), err)
 			}
 			if n := strings.Count(logged.String(), "pids=[7]"); n != 2 || killed != c.killed {
-				t.Errorf("%s: killed: %v; %d complaints: %s", name, killed, n, logged.String())
+				t.Errorf("%s: killed: %v; %d log entries about the process, want 2: %s", name, killed, n, logged.String())
 			}
 		})
 	}
 }
 
-func TestLinesAreDroppedAndCounted(t *testing.T) {
+func TestForwarder_CountsDroppedLines(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "fifo")
 	if err := syscall.Mkfifo(path, 0o600); err != nil {
 		t.Fatal(err)
@@ -239,7 +239,7 @@ func TestLinesAreDroppedAndCounted(t *testing.T) {
 	}
 	f.put([]byte("at last\n"))
 	var rest strings.Builder
-	eventually(t, "the notice and the newest line came", func() bool {
+	eventually(t, "the notice and the newest line arrive", func() bool {
 		n, err := reader.Read(buffer)
 		if err != nil {
 			t.Fatal(err)
@@ -271,11 +271,11 @@ func TestJournal_KeepsTheNewestUnreadEvents(t *testing.T) {
 		t.Errorf("read %v, kept %+v", read, unread[0])
 	}
 	if strings.Count(log.String(), "[WARN]") != 1 || !strings.Contains(log.String(), "dropped=5") {
-		t.Errorf("logged: %s", log.String())
+		t.Errorf("got log %s, want one warning about 5 dropped events", log.String())
 	}
 }
 
-func TestResultsComeFromTheOutputDirectoryOnly(t *testing.T) {
+func TestStoreResults_ReadsOnlyTheOutputDirectory(t *testing.T) {
 	taskDir, blobs := t.TempDir(), t.TempDir()
 	run := &linkpb.Run{Gang: "sea-1", Attempt: 2, BlobUrl: "file://" + blobs}
 	output := filepath.Join(taskDir, taskdir.RunOutput(run))
@@ -356,6 +356,6 @@ func TestRanks_SecondEndShortensTheGrace(t *testing.T) {
 	}
 	awaitGone(t, k.events)
 	if child.Exit().Signal != syscall.SIGKILL {
-		t.Errorf("the rank %v", child.Exit())
+		t.Errorf("the rank %v, want it killed by SIGKILL", child.Exit())
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-func TestStepsAreSentTogetherAndNoneIsLost(t *testing.T) {
+func TestRelay_BatchesStepsWithoutLosingAny(t *testing.T) {
 	var sent, all []uint32
 	r := newRelay(func(k *linkpb.KeeperReport) {
 		sent = append(sent, k.GetStep().GetI())
@@ -27,7 +27,7 @@ func TestStepsAreSentTogetherAndNoneIsLost(t *testing.T) {
 		t.Errorf("steps sent: %v, want 1, 11, 21", got)
 	}
 	if due := r.due(); due != t0.Add(300*time.Millisecond) {
-		t.Errorf("due at %v", due)
+		t.Errorf("the next report is due at %v, want 300 ms after the start", due)
 	}
 	r.send(now, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Result{}})
 	if got := fmt.Sprint(sent); got != "[1 11 21 25 0]" {
@@ -35,51 +35,51 @@ func TestStepsAreSentTogetherAndNoneIsLost(t *testing.T) {
 	}
 	for i, step := range all[:25] {
 		if step != uint32(i+1) {
-			t.Fatalf("gangd hears of the steps %v", all)
+			t.Fatalf("reported steps = %v, want 1 to 25 in order", all)
 		}
 	}
 }
 
 // The ranks of a gang finish a step together, so their steps wait briefly for each other.
-func TestStepsOfAllRanksAreOneReport(t *testing.T) {
+func TestRelay_CombinesTheStepsOfAllRanks(t *testing.T) {
 	var sent []string
 	r := newRelay(func(k *linkpb.KeeperReport) {
 		if k.GetStep() == nil {
 			return
 		}
-		words := fmt.Sprint(k.GetStep().GetRank())
+		ranks := fmt.Sprint(k.GetStep().GetRank())
 		for _, o := range k.GetStep().GetOthers() {
-			words += fmt.Sprint(" ", o.GetRank())
+			ranks += fmt.Sprint(" ", o.GetRank())
 		}
-		sent = append(sent, words)
+		sent = append(sent, ranks)
 	})
 	now := t0
-	completes := func(ranks ...uint32) {
+	sendSteps := func(ranks ...uint32) {
 		for _, rank := range ranks {
 			r.send(now, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Step{Step: &linkpb.Step{Rank: rank, I: uint32(now.Sub(t0)/time.Second) + 1}}})
 		}
 	}
-	completes(0, 1, 2) // the relay knows only the first rank at this point
+	sendSteps(0, 1, 2) // the relay knows only the first rank at this point
 	if due := r.due(); due != now.Add(stepBatchDelay) {
-		t.Errorf("the others are due at %s", due.Sub(now))
+		t.Errorf("the other ranks' steps are due after %s, want stepBatchDelay", due.Sub(now))
 	}
 	r.flush(now.Add(stepBatchDelay), false)
 	now = now.Add(time.Second)
-	completes(2, 1, 0)
+	sendSteps(2, 1, 0)
 	now = now.Add(time.Second)
-	completes(0, 1)
+	sendSteps(0, 1)
 	r.flush(now.Add(stepBatchDelay), false)
 	// When steps are faster than reports, the steps of all ranks are still sent together.
 	for range 4 {
 		now = now.Add(50 * time.Millisecond)
-		completes(0, 1, 2)
+		sendSteps(0, 1, 2)
 		r.flush(now.Add(stepBatchDelay), false)
 	}
 	// The next gang has other ranks in this lane, so the relay must not wait for the previous gang's ranks.
 	r.send(now, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Ended{Ended: &linkpb.Ended{}}})
-	completes(8)
+	sendSteps(8)
 	if got := strings.Join(sent, ", "); got != "0, 1 2, 0 1 2, 0 1, 0 1 2, 0 1 2, 0 1 2, 8" {
-		t.Errorf("sent: %s", got)
+		t.Errorf("unexpected ranks in the reports: %s", got)
 	}
 }
 
@@ -91,7 +91,7 @@ func TestRelay_LimitsStepsPerReport(t *testing.T) {
 	}
 	r.flush(t0, true)
 	if n := len(last.GetPast()); last.GetI() != 1000 || n != maxPastSteps || last.GetPast()[n-1].GetCrc() != 999 {
-		t.Errorf("the last report is of step %d, with %d others, the last of them %v", last.GetI(), n, last.GetPast()[n-1])
+		t.Errorf("the last report has step %d and %d past steps ending in %v; want step 1000 and maxPastSteps past steps", last.GetI(), n, last.GetPast()[n-1])
 	}
 }
 

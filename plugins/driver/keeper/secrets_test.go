@@ -67,7 +67,7 @@ func (r *loggedRank) exit() {
 
 var recordTime = regexp.MustCompile(`(?m)^\d+ `)
 
-// results returns the texts from which logs, reasons, task events and webhooks are made.
+// results returns the texts from which logs, failure reasons, task events and webhooks are built, keyed by a description.
 func (r *loggedRank) results(t rapid.TB) map[string]string {
 	nomadLog, err := os.ReadFile(r.dir.Output("stderr"))
 	if err != nil {
@@ -81,7 +81,8 @@ func (r *loggedRank) results(t rapid.TB) map[string]string {
 	return map[string]string{"Nomad's log": string(nomadLog), "the gang's log": string(gangLog), "the failure reason": r.rank.lastLine()}
 }
 
-// A program that prints its secret must leave the same texts as one that prints the marker instead.
+// A program that prints its secret must produce the same logs and failure reason as a program that prints the mask
+// marker instead.
 func TestOutput_MasksASecretHoweverItIsPrinted(t *testing.T) {
 	const placeholder = "\x00"
 	secret := rapid.OneOf(
@@ -117,7 +118,7 @@ func TestOutput_MasksASecretHoweverItIsPrinted(t *testing.T) {
 			masked.print(t, rest[:n])
 			rest = rest[n:]
 			if line := masked.output.activity.latest().text; strings.Contains(line, value[len(value)-8:]) {
-				t.Errorf("the line of a stalled gang is %q", line)
+				t.Errorf("the activity line %q contains part of the secret", line)
 			}
 		}
 		masked.exit()
@@ -129,7 +130,8 @@ func TestOutput_MasksASecretHoweverItIsPrinted(t *testing.T) {
 	})
 }
 
-// The masker may hold the last bytes of a run when the next one begins, or they may still be in the pipe.
+// When the next run begins, the masker may still hold the last bytes of the previous run, or those bytes may still be
+// in the pipe.
 func TestTap_WithheldOutputStaysWithItsRun(t *testing.T) {
 	for _, readEarly := range []bool{false, true} {
 		read, write, err := os.Pipe()

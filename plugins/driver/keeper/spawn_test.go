@@ -16,12 +16,12 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-type spawnLane struct {
+type execLane struct {
 	*keeper
 	user *process.Credential
 }
 
-func (k *spawnLane) open(t *testing.T, run *linkpb.Run) {
+func (k *execLane) open(t *testing.T, run *linkpb.Run) {
 	t.Helper()
 	c, err := launch.NewChain(k.dir, k.cfg, k.user, k.log).PrepareRun(t.Context(), machine.Dispatch{Run: run})
 	if err != nil {
@@ -31,10 +31,10 @@ func (k *spawnLane) open(t *testing.T, run *linkpb.Run) {
 	k.extraCommands.open(machine.AttemptOf(run), exec, refusal)
 }
 
-// newSpawnLane returns a lane that allows further commands, and a run for it.
-func newSpawnLane(t *testing.T) (*spawnLane, *linkpb.Run) {
+// newExecLane returns a lane that allows extra commands, and a run for it.
+func newExecLane(t *testing.T) (*execLane, *linkpb.Run) {
 	t.Helper()
-	k := &spawnLane{keeper: newTestKeeper(t, lane.Config{Command: "/bin/true", Overrides: &gang.OverridePolicy{Allow: []string{"command"}, Tenants: []string{"acme"}}})}
+	k := &execLane{keeper: newTestKeeper(t, lane.Config{Command: "/bin/true", Overrides: &gang.OverridePolicy{Allow: []string{"command"}, Tenants: []string{"acme"}}})}
 	if k.user.Privileged() {
 		k.user = &process.Credential{UID: 65534, GID: 65534}
 		if err := errors.Join(os.Chmod(filepath.Dir(k.cfg.TaskDir), 0o755), os.Chmod(k.cfg.TaskDir, 0o755)); err != nil {
@@ -46,7 +46,7 @@ func newSpawnLane(t *testing.T) (*spawnLane, *linkpb.Run) {
 }
 
 func TestSpawn_RunsLikeRankZero(t *testing.T) {
-	k, run := newSpawnLane(t)
+	k, run := newExecLane(t)
 	k.open(t, run)
 	in, feed, _ := os.Pipe()
 	read, out, _ := os.Pipe()
@@ -68,26 +68,26 @@ func TestSpawn_RunsLikeRankZero(t *testing.T) {
 }
 
 func TestSpawn_Refusals(t *testing.T) {
-	for name, change := range map[string]func(*spawnLane, *linkpb.Run){
-		"reused lane":    func(_ *spawnLane, run *linkpb.Run) { run.SingleUse = false },
-		"other tenant":   func(_ *spawnLane, run *linkpb.Run) { run.Tenant = "globex" },
-		"root":           func(k *spawnLane, _ *linkpb.Run) { k.user = &process.Credential{} },
-		"no overrides":   func(k *spawnLane, _ *linkpb.Run) { k.cfg.Overrides = nil },
-		"only arguments": func(k *spawnLane, _ *linkpb.Run) { k.cfg.Overrides.Allow = []string{"args"} },
+	for name, change := range map[string]func(*execLane, *linkpb.Run){
+		"reused lane":    func(_ *execLane, run *linkpb.Run) { run.SingleUse = false },
+		"other tenant":   func(_ *execLane, run *linkpb.Run) { run.Tenant = "globex" },
+		"root":           func(k *execLane, _ *linkpb.Run) { k.user = &process.Credential{} },
+		"no overrides":   func(k *execLane, _ *linkpb.Run) { k.cfg.Overrides = nil },
+		"only arguments": func(k *execLane, _ *linkpb.Run) { k.cfg.Overrides.Allow = []string{"args"} },
 	} {
 		t.Run(name, func(t *testing.T) {
-			k, run := newSpawnLane(t)
+			k, run := newExecLane(t)
 			change(k, run)
 			k.open(t, run)
 			if _, err := k.extraCommands.spawn(spawnRequest{Attempt: machine.AttemptOf(run), Argv: []string{"true"}}); !errors.Is(err, launch.ErrExecForbidden) {
-				t.Errorf("got %v", err)
+				t.Errorf("got %v, want ErrExecForbidden", err)
 			}
 		})
 	}
 }
 
 func TestSpawn_LimitedAndEndedWithAttempt(t *testing.T) {
-	k, run := newSpawnLane(t)
+	k, run := newExecLane(t)
 	request := spawnRequest{Attempt: machine.AttemptOf(run), Argv: []string{"sleep", "600"}}
 	if _, err := k.extraCommands.spawn(request); !errors.Is(err, errNotRunning) {
 		t.Errorf("before the attempt: %v", err)

@@ -8,6 +8,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
+// fakeThrottle maps a GPU's UUID to its throttle reason. The reason "lost" simulates a failed query.
 type fakeThrottle map[string]string
 
 func (h fakeThrottle) Throttle(uuid string) ([]string, error) {
@@ -22,7 +23,7 @@ func (h fakeThrottle) Throttle(uuid string) ([]string, error) {
 
 func TestThrottleState_ReportsOnlyChanges(t *testing.T) {
 	known := throttleState{}
-	of := []lane.GPU{{UUID: "a"}, {UUID: "b"}}
+	laneGPUs := []lane.GPU{{UUID: "a"}, {UUID: "b"}}
 	for _, c := range []struct {
 		now  fakeThrottle
 		want string
@@ -34,11 +35,11 @@ func TestThrottleState_ReportsOnlyChanges(t *testing.T) {
 		{fakeThrottle{}, "a [] b [] "},
 	} {
 		got := ""
-		for _, n := range known.poll(c.now.Throttle, of) {
+		for _, n := range known.poll(c.now.Throttle, laneGPUs) {
 			got += fmt.Sprint(n.GpuUuid, " ", n.Reasons, " ")
 		}
 		if got != c.want {
-			t.Errorf("with %v gangd is told %q, want %q", c.now, got, c.want)
+			t.Errorf("throttle state %v: reported %q, want %q", c.now, got, c.want)
 		}
 	}
 }

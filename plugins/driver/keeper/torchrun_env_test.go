@@ -48,7 +48,7 @@ func TestRank_TorchrunVariables(t *testing.T) {
 		"gangd run":             {overrides: gang.Overrides{SpawnsWorkers: true}, want: notWorker + alone + "PET_NPROC_PER_NODE=4 PET_NNODES=1"},
 		"a job with two members": {job, func(_ *lane.Config, run *linkpb.Run) { run.World = 2 },
 			notWorker + "-RANK -WORLD_SIZE GROUP_WORLD_SIZE=2"},
-		"a job that 0.4 stored": {overrides: gang.Overrides{Jobspec: new(gang.Jobspec)}, want: worker},
+		"a job stored by release 0.4": {overrides: gang.Overrides{Jobspec: new(gang.Jobspec)}, want: worker},
 		"gangd run with its own options": {
 			overrides: gang.Overrides{SpawnsWorkers: true, Env: map[string]string{"PET_NNODES": "", "MASTER_PORT": "1"}},
 			want:      "-PET_NNODES PET_MASTER_PORT=1"},
@@ -69,8 +69,8 @@ func TestRank_TorchrunVariables(t *testing.T) {
 			c.Command = "/bin/sh"
 			c.LauncherLen = 4
 		}, edited},
-		"a template's removal":    {change: removeInTemplate, want: "-LOCAL_RANK RANK=0"},
-		"a gang that restores it": {gang.Overrides{Env: map[string]string{"LOCAL_RANK": "2"}}, removeInTemplate, "LOCAL_RANK=2"},
+		"a template removes a variable":                        {change: removeInTemplate, want: "-LOCAL_RANK RANK=0"},
+		"a gang restores a variable that the template removes": {gang.Overrides{Env: map[string]string{"LOCAL_RANK": "2"}}, removeInTemplate, "LOCAL_RANK=2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			printed := "\n" + c.printEnv(t)
@@ -86,7 +86,7 @@ func TestRank_TorchrunVariables(t *testing.T) {
 
 // printEnv runs the first rank, whose program is env.
 func (c torchrunCase) printEnv(t *testing.T) string {
-	cfg := laneOf4(taskconfig.PerNode)
+	cfg := fourGPULane(taskconfig.PerNode)
 	cfg.Protocol = taskconfig.ProtocolNone
 	cfg.Command = "/usr/bin/env"
 	cfg.Env = make(map[string]string)
@@ -98,7 +98,7 @@ func (c torchrunCase) printEnv(t *testing.T) string {
 	if c.change != nil {
 		c.change(&cfg, run)
 	}
-	chain := launch.NewChain("", cfg, nil, hclog.NewNullLogger(), fixedMaster{}, givenOverrides{overrides: c.overrides})
+	chain := launch.NewChain("", cfg, nil, hclog.NewNullLogger(), fixedMasterHook{}, fakeOverridesHook{overrides: c.overrides})
 	config, err := chain.PrepareRun(t.Context(), machine.Dispatch{Run: run})
 	if err != nil {
 		t.Fatal(err)
@@ -107,7 +107,7 @@ func (c torchrunCase) printEnv(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	prepared, err := theSpawner(t).Prepare(rank)
+	prepared, err := sharedSpawner(t).Prepare(rank)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -128,13 +128,13 @@ func (c torchrunCase) printEnv(t *testing.T) string {
 	return string(printed)
 }
 
-// givenOverrides applies an env as hooks.Overrides does, which would need an unprivileged user.
-type givenOverrides struct {
+// fakeOverridesHook applies a gang's env as hooks.Overrides does. The real hook would need an unprivileged user.
+type fakeOverridesHook struct {
 	launch.RunOnly
 	overrides gang.Overrides
 }
 
-func (h givenOverrides) PrepareRun(_ context.Context, d *launch.RunDraft) error {
+func (h fakeOverridesHook) PrepareRun(_ context.Context, d *launch.RunDraft) error {
 	d.Overrides = h.overrides
 	if d.Lane.Wrapped() {
 		d.Program.InnerEnv = h.overrides.Environ()

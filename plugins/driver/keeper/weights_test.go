@@ -75,8 +75,8 @@ func (p *pinnedLane) damage() {
 	p.must(errors.Join(os.Chmod(path, 0o644), os.WriteFile(path, []byte("damaged"), 0), os.Chtimes(path, time.Time{}, time.Now())))
 }
 
-// expectUnusable dispatches a run, and checks what the keeper reports.
-func (p *pinnedLane) expectUnusable() {
+// requireUnusable dispatches a run, and checks that the dispatch fails with ErrPinUnusable.
+func (p *pinnedLane) requireUnusable() {
 	p.t.Helper()
 	err := p.dispatch(p.t.Context(), machine.Dispatch{Run: &linkpb.Run{Gang: "sea-1", Attempt: 1, Member: 1, World: 1, Peers: []string{"a"}}}).Err
 	if !errors.Is(err, machine.ErrPinUnusable) {
@@ -84,33 +84,33 @@ func (p *pinnedLane) expectUnusable() {
 	}
 }
 
-func expectDiscard(t *testing.T, e machine.Event) {
+func requireDiscard(t *testing.T, e machine.Event) {
 	t.Helper()
 	if discard, _ := e.(machine.PinDiscarded); !errors.Is(discard.Err, machine.ErrPinUnusable) {
 		t.Errorf("got %+v, want a discarded pin", e)
 	}
 }
 
-func TestEachRunWithoutProtocolChecksTheFiles(t *testing.T) {
+func TestPins_EachRunWithoutProtocolChecksTheFiles(t *testing.T) {
 	p := newPinnedLane(t, lane.Config{Protocol: taskconfig.ProtocolNone, Command: "/bin/true"})
 	p.damage()
-	p.expectUnusable()
+	p.requireUnusable()
 }
 
-func TestALaneIsNotReusedAfterARepair(t *testing.T) {
+func TestPins_LaneIsNotReusedAfterARepair(t *testing.T) {
 	p := newPinnedLane(t, lane.Config{})
 	p.damage()
 	p.fill()
-	p.expectUnusable()
+	p.requireUnusable()
 }
 
-func TestAFileDiscardedWhileLoadingIsNotBlamedOnTheGang(t *testing.T) {
+func TestPins_DiscardDuringALoadIsNotBlamedOnTheGang(t *testing.T) {
 	p := newPinnedLane(t, lane.Config{Command: "/bin/sh", Args: []string{"-c", `cat "$GANGD_MODEL_DIR/model"`}})
 	p.damage()
 	p.must(p.cache.Verify(t.Context(), p.lease.Digest))
 	_, err := p.ranks.start(p.config, 0, runner.Attempt{})
 	p.must(err)
-	expectDiscard(t, <-p.events)
+	requireDiscard(t, <-p.events)
 }
 
 func TestPins_DiscardIsNoticed(t *testing.T) {
@@ -122,5 +122,5 @@ func TestPins_DiscardIsNoticed(t *testing.T) {
 	}
 	p.damage()
 	p.fill()
-	expectDiscard(t, <-p.events)
+	requireDiscard(t, <-p.events)
 }

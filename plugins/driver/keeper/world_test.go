@@ -22,8 +22,8 @@ import (
 
 var t0 = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// memberOf returns gangd's order to one member of a gang that has 2 members with 4 GPUs each.
-func memberOf(member uint32) *linkpb.Run {
+// runOfMember returns gangd's order to one member of a gang that has 2 members with 4 GPUs each.
+func runOfMember(member uint32) *linkpb.Run {
 	r := &linkpb.Run{Gang: "sea-1", Attempt: 1, Member: member, FirstRank: 4 * member, World: 8,
 		Peers: []string{"a", "a", "a", "a", "b", "b", "b", "b"}}
 	if member > 0 {
@@ -33,7 +33,7 @@ func memberOf(member uint32) *linkpb.Run {
 	return r
 }
 
-func laneOf4(processes string) lane.Config {
+func fourGPULane(processes string) lane.Config {
 	return lane.Config{
 		Lane: "l1", Processes: processes, ReadyTimeout: time.Minute,
 		GPUs: []lane.GPU{{Index: 0, UUID: "g0"}, {Index: 1, UUID: "g1"}, {Index: 2, UUID: "g2"}, {Index: 3, UUID: "g3"}},
@@ -57,11 +57,11 @@ func TestRanks_GetAConsistentWorld(t *testing.T) {
 			RANK 0/2 LOCAL 0/1 GROUP 0 MASTER a:29500 GPUs g0,g1,g2,g3; run 0/2 of a b
 			RANK 1/2 LOCAL 0/1 GROUP 1 MASTER a:29500 GPUs g0,g1,g2,g3; run 1/2 of a b`,
 	} {
-		c := laneOf4(processes)
-		chain := launch.NewChain("", c, nil, hclog.NewNullLogger(), fixedMaster{})
+		c := fourGPULane(processes)
+		chain := launch.NewChain("", c, nil, hclog.NewNullLogger(), fixedMasterHook{})
 		var got strings.Builder
 		for member := range uint32(2) {
-			config, err := chain.PrepareRun(t.Context(), machine.Dispatch{Run: dispatchedRun(t, c, memberOf(member))})
+			config, err := chain.PrepareRun(t.Context(), machine.Dispatch{Run: dispatchedRun(t, c, runOfMember(member))})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -102,19 +102,20 @@ func dispatchedRun(t *testing.T, c lane.Config, order *linkpb.Run) *linkpb.Run {
 	return m.Apply(t0, machine.Ordered{Order: &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Run{Run: order}}})[0].(machine.Dispatch).Run
 }
 
-type fixedMaster struct{ launch.RunOnly }
+// fixedMasterHook is a hook that sets a constant master address and port.
+type fixedMasterHook struct{ launch.RunOnly }
 
-func (fixedMaster) PrepareRun(_ context.Context, d *launch.RunDraft) error {
+func (fixedMasterHook) PrepareRun(_ context.Context, d *launch.RunDraft) error {
 	d.MasterAddress = "a"
 	d.MasterPort = 29500
 	return nil
 }
 
 func TestLoadTogether_RunnersStartWithTheirRanks(t *testing.T) {
-	c := laneOf4(taskconfig.PerGPU)
+	c := fourGPULane(taskconfig.PerGPU)
 	c.LoadTogether = true
 	chain := launch.NewChain("", c, nil, hclog.NewNullLogger(), hooks.Rendezvous{})
-	config, err := chain.PrepareLane(t.Context(), machine.Prepare{For: memberOf(1)})
+	config, err := chain.PrepareLane(t.Context(), machine.Prepare{For: runOfMember(1)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -127,7 +128,7 @@ func TestLoadTogether_RunnersStartWithTheirRanks(t *testing.T) {
 			t.Errorf("%s is missing from %v", want, command.Env)
 		}
 	}
-	if _, err := chain.PrepareLane(t.Context(), machine.Prepare{For: memberOf(0)}); !errors.Is(err, machine.ErrInput) {
-		t.Errorf("without a rendezvous: %v", err)
+	if _, err := chain.PrepareLane(t.Context(), machine.Prepare{For: runOfMember(0)}); !errors.Is(err, machine.ErrInput) {
+		t.Errorf("without a rendezvous: got %v, want ErrInput", err)
 	}
 }

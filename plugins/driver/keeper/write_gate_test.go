@@ -16,7 +16,7 @@ func TestWriteGate_BlocksUntilContact(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		if err := gate.wait(ctx); !errors.Is(err, context.DeadlineExceeded) {
-			t.Fatalf("an expired gate returned %v", err)
+			t.Fatalf("wait on an expired gate returned %v, want it to block", err)
 		}
 		time.AfterFunc(time.Hour, func() { gate.openUntil(time.Now().Add(time.Second)) })
 		if err := gate.wait(t.Context()); err != nil {

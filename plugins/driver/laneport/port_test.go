@@ -16,11 +16,11 @@ import (
 
 const port = 6006
 
-// node is a network namespace, which the test's goroutine is in. The lane's sockets belong to child
-// processes, and all others to the test.
+// node is a network namespace that the test's goroutine has entered. The lane's sockets belong to child processes,
+// and all other sockets to the test.
 type node struct {
-	t    *testing.T
-	lane []int
+	t        *testing.T
+	lanePIDs []int
 }
 
 func newNode(t *testing.T) *node {
@@ -74,7 +74,7 @@ func (n *node) startInLane(socket *os.File) (stop func()) {
 	cmd := exec.Command("sleep", "infinity")
 	cmd.ExtraFiles = []*os.File{socket}
 	n.must(cmd.Start())
-	n.lane = append(n.lane, cmd.Process.Pid)
+	n.lanePIDs = append(n.lanePIDs, cmd.Process.Pid)
 	stop = func() {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
@@ -90,7 +90,7 @@ func (n *node) listenInLane(spec string) (stop func()) {
 }
 
 func (n *node) port(number uint16) *Port {
-	return &Port{Number: number, Socket: unix.Socket, Processes: func() []int { return n.lane }}
+	return &Port{Number: number, Socket: unix.Socket, Processes: func() []int { return n.lanePIDs }}
 }
 
 // dial connects to the port, and returns the address that it reached.
@@ -116,12 +116,12 @@ func TestDial_ReachesOnlyTheLanesListeners(t *testing.T) {
 		{name: "mapped address", own: "::ffff:127.0.0.1", reaches: "127.0.0.1"},
 		{name: "deferred accept", own: "127.0.0.1 defer", reaches: "127.0.0.1"},
 		{name: "same port on another address", own: "127.0.0.2", foreign: "127.0.0.1", reaches: "127.0.0.2"},
-		{name: "IPv6 beside another's IPv4", own: ":: v6only", foreign: "0.0.0.0", reaches: "::1"},
-		{name: "IPv4 beside another's IPv6", own: "0.0.0.0", foreign: ":: v6only", reaches: "127.0.0.1"},
-		{name: "nothing", err: ErrNotListening},
-		{name: "another's port", foreign: "0.0.0.0", err: ErrForeign},
+		{name: "IPv6 beside a foreign IPv4 listener", own: ":: v6only", foreign: "0.0.0.0", reaches: "::1"},
+		{name: "IPv4 beside a foreign IPv6 listener", own: "0.0.0.0", foreign: ":: v6only", reaches: "127.0.0.1"},
+		{name: "no listener", err: ErrNotListening},
+		{name: "foreign listener", foreign: "0.0.0.0", err: ErrForeign},
 		{name: "shared port", own: "127.0.0.1 reuseport", foreign: "127.0.0.1 reuseport", err: ErrForeign},
-		{name: "wildcard behind another's loopback", own: ":: reuseport", foreign: "127.0.0.1 reuseport", err: ErrForeign},
+		{name: "wildcard behind a foreign loopback listener", own: ":: reuseport", foreign: "127.0.0.1 reuseport", err: ErrForeign},
 		{name: "address that the node lacks", own: "192.0.2.1 freebind", err: unix.EADDRNOTAVAIL},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -140,7 +140,7 @@ func TestDial_ReachesOnlyTheLanesListeners(t *testing.T) {
 	}
 }
 
-// listenOutside starts a neighbor, which has the lane's Unix user.
+// listenOutside starts a listener in a process that is not in the lane, but runs as the lane's Unix user.
 func (n *node) listenOutside(spec string) {
 	neighbor := node{t: n.t}
 	neighbor.listenInLane(spec)
@@ -150,7 +150,7 @@ func TestDial_RefusesTheKeepersListenerInAChild(t *testing.T) {
 	n := newNode(t)
 	n.startInLane(n.listen("127.0.0.1"))
 	if _, err := n.dial(n.port(port)); !errors.Is(err, ErrForeign) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want ErrForeign", err)
 	}
 }
 
@@ -166,10 +166,10 @@ func TestDial_RefusesAListenerThatChangesAfterTheCheck(t *testing.T) {
 		return unix.Socket(domain, kind, protocol)
 	}
 	if _, err := n.dial(p); !errors.Is(err, ErrDiverted) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want ErrDiverted", err)
 	}
 	if _, err := n.dial(p); !errors.Is(err, ErrForeign) {
-		t.Errorf("the next connection got %v", err)
+		t.Errorf("the next connection got %v, want ErrForeign", err)
 	}
 }
 
@@ -179,7 +179,7 @@ func TestDial_RefusesAPortThatTheFirewallRedirects(t *testing.T) {
 	n.listenOutside("127.0.0.2")
 	n.run("nft", "table ip published { chain output { type nat hook output priority -100; tcp dport 6006 dnat to 127.0.0.2; }; }")
 	if _, err := n.dial(n.port(port)); !errors.Is(err, ErrDiverted) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want ErrDiverted", err)
 	}
 }
 
@@ -187,7 +187,7 @@ func TestCheck_NamesTheLanesOtherPorts(t *testing.T) {
 	n := newNode(t)
 	n.listenInLane("127.0.0.1")
 	if err := n.port(port - 1).Check(); !errors.Is(err, ErrNotListening) || !strings.Contains(err.Error(), "6006") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want ErrNotListening with the lane's port", err)
 	}
 	if err := n.port(port).Check(); err != nil {
 		t.Errorf("on the lane's port: %v", err)

@@ -9,16 +9,16 @@ import (
 	"testing/synctest"
 )
 
-// corruptReader fills the result of one read with a byte.
+// corruptReader corrupts one read: it fills the buffer of read number corruptRead with the byte fill.
 type corruptReader struct {
 	io.ReaderAt
-	reads, corrupt int
-	fill           byte
+	reads, corruptRead int
+	fill               byte
 }
 
 func (r *corruptReader) ReadAt(p []byte, offset int64) (int, error) {
 	r.reads++
-	if r.reads != r.corrupt {
+	if r.reads != r.corruptRead {
 		return r.ReaderAt.ReadAt(p, offset)
 	}
 	for i := range p {
@@ -28,7 +28,7 @@ func (r *corruptReader) ReadAt(p []byte, offset int64) (int, error) {
 }
 
 func TestMemorySymbol_CorruptTables(t *testing.T) {
-	pid := startScript(t, "bash", idle, 0).pid
+	pid := startScript(t, "bash", idleProgram, 0).pid
 	f, err := os.Open(fmt.Sprintf("/proc/%d/mem", pid))
 	if err != nil {
 		t.Fatal(err)
@@ -41,10 +41,10 @@ func TestMemorySymbol_CorruptTables(t *testing.T) {
 	}
 	for read := range intact.reads {
 		for _, fill := range []byte{0, 0x7f, 0xff} {
-			r := &corruptReader{ReaderAt: f, corrupt: read + 1, fill: fill}
+			r := &corruptReader{ReaderAt: f, corruptRead: read + 1, fill: fill}
 			(memory{r}).symbol(auxv, trapTable)
 			if r.reads > 5*maxELFEntries {
-				t.Errorf("%d reads after read %d returned %#x", r.reads, r.corrupt, fill)
+				t.Errorf("%d reads after read %d returned %#x", r.reads, r.corruptRead, fill)
 			}
 		}
 	}

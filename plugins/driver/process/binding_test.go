@@ -11,7 +11,7 @@ import (
 	"k8s.io/utils/cpuset"
 )
 
-// bindingOfChild returns the CPUs and memory policy of a child, which has another user where possible.
+// bindingOfChild starts a child process, as another user where possible, and returns its CPUs and memory policy.
 func bindingOfChild(t *testing.T) string {
 	t.Helper()
 	cmd := exec.Command("/bin/sh", "-c", `echo $(grep Cpus_allowed_list /proc/self/status | cut -f2) $(head -1 /proc/self/numa_maps | cut -d' ' -f2)`)
@@ -62,6 +62,6 @@ func TestBinding_ReapplyAfterACpusetResetIt(t *testing.T) {
 	defer unbound.Process.Kill()
 	b := Binding{CPUs: cpuset.New(UsableCPUs().List()[0])}
 	if err := b.reapply(unbound.Process.Pid); err != nil || !cpusOf(unbound.Process.Pid).Equals(b.CPUs) {
-		t.Errorf("it runs on %v, want %v: %v", cpusOf(unbound.Process.Pid), b.CPUs, err)
+		t.Errorf("the process runs on CPUs %v, want %v: %v", cpusOf(unbound.Process.Pid), b.CPUs, err)
 	}
 }

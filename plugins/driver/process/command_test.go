@@ -21,9 +21,9 @@ func TestStart_ExplainsBrokenScripts(t *testing.T) {
 		if err := os.Chmod(script, 0o755); err != nil {
 			t.Fatal(err)
 		}
-		a, _, _ := spawn(t, request{Commands: []Command{{Path: script, Argv: []string{script}, Dir: "/"}}})
-		if !strings.Contains(fmt.Sprint(a.Errors), want) {
-			t.Errorf("%q: got %q, want %q", content, a.Errors, want)
+		resp, _, _ := spawn(t, request{Commands: []Command{{Path: script, Argv: []string{script}, Dir: "/"}}})
+		if !strings.Contains(fmt.Sprint(resp.Errors), want) {
+			t.Errorf("%q: got %q, want %q", content, resp.Errors, want)
 		}
 	}
 }
@@ -40,8 +40,8 @@ func TestStart_NamesTheDirectoryThatKeepsTheUserOut(t *testing.T) {
 		t.Fatal(err)
 	}
 	command := Command{Path: "/bin/true", Argv: []string{"true"}, Dir: taskDir, Credential: &Credential{UID: 65534, GID: 65534}}
-	a, _, _ := spawn(t, request{Commands: []Command{command}})
-	if got := fmt.Sprint(a.Errors); !strings.Contains(got, "may not enter "+dataDir+";") || !strings.Contains(got, "chmod 711") {
-		t.Errorf("got %s", got)
+	resp, _, _ := spawn(t, request{Commands: []Command{command}})
+	if got := fmt.Sprint(resp.Errors); !strings.Contains(got, "may not enter "+dataDir+";") || !strings.Contains(got, "chmod 711") {
+		t.Errorf("got %s, want an error that names the directory and the remedy", got)
 	}
 }

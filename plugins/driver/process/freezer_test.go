@@ -14,9 +14,9 @@ import (
 	"github.com/gangd/gangd/plugins/driver/cgroup"
 )
 
-// eachVersion runs a test in a separate process, once for each cgroup version of this machine. The other version is
-// unmounted in that process's mount namespace. The test may create one Spawner.
-func eachVersion(t *testing.T, test func(t *testing.T, name string)) {
+// forEachCgroupVersion runs a test in a separate process, once for each cgroup version of this machine. The other
+// version is unmounted in that process's mount namespace. The test may create one Spawner.
+func forEachCgroupVersion(t *testing.T, test func(t *testing.T, name string)) {
 	const variable = "GANGD_TEST_CGROUP"
 	if name := os.Getenv(variable); name != "" {
 		test(t, name)
@@ -54,7 +54,7 @@ func removeGroups(t *testing.T, name string) {
 		return nil
 	})
 	for _, dir := range dirs {
-		eventually(t, "remove "+dir, func() bool { return cgroup.Group{Base: dir}.Remove() == nil })
+		eventually(t, "the removal of "+dir, func() bool { return cgroup.Group{Base: dir}.Remove() == nil })
 	}
 }
 
@@ -62,7 +62,7 @@ func eventually(t *testing.T, what string, done func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(2 * time.Minute); !done(); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("timed out: %s", what)
+			t.Fatalf("timed out waiting for %s", what)
 		}
 	}
 }
@@ -76,7 +76,7 @@ func must[T any](value T, err error) T {
 
 func freeze(t *testing.T, g cgroup.Group) {
 	t.Helper()
-	eventually(t, "freeze", func() bool {
+	eventually(t, "the group to freeze", func() bool {
 		err := g.Freeze()
 		if err != nil && !errors.Is(err, cgroup.ErrFreezing) {
 			t.Fatal(err)
@@ -90,7 +90,7 @@ func appender(t *testing.T) (c Command, size func() int64) {
 	path := filepath.Join(t.TempDir(), "log")
 	must(os.Create(path)).Close()
 	script := fmt.Sprintf(`for i in 1 2 3; do (while :; do echo $i >>%s; done) & done; wait`, path)
-	return shell(script, nil), func() int64 { return must(os.Stat(path)).Size() }
+	return shellCommand(script, nil), func() int64 { return must(os.Stat(path)).Size() }
 }
 
 func isEmpty(g cgroup.Group) func() bool {
@@ -98,23 +98,23 @@ func isEmpty(g cgroup.Group) func() bool {
 }
 
 func TestFreeze_SuspendsRanksButNotTheirParent(t *testing.T) {
-	eachVersion(t, func(t *testing.T, name string) {
+	forEachCgroupVersion(t, func(t *testing.T, name string) {
 		g, _ := cgroup.Detect().Create(name, cgroup.Limits{})
 		s := must(NewSpawner(g))
 		defer g.Kill()
 		command, size := appender(t)
 		must(start(s, command))
 		eventually(t, "a first write", func() bool { return size() > 0 })
-		early := must(s.Prepare(shell("true", nil)))
+		early := must(s.Prepare(shellCommand("true", nil)))
 
 		freeze(t, g)
 		frozenAt := size()
 		if _, err := early.Start(os.Stdout, os.Stderr); !errors.Is(err, cgroup.ErrFrozen) {
-			t.Errorf("a start in a frozen group: %v", err)
+			t.Errorf("Start in a frozen group = %v, want ErrFrozen", err)
 		}
-		runtime.GC() // would wait for a frozen thread
+		runtime.GC() // a collection would hang if one of this process's threads were frozen
 		late := make(chan *Child)
-		go func() { late <- must(start(s, shell("exit 7", nil))) }()
+		go func() { late <- must(start(s, shellCommand("exit 7", nil))) }()
 		time.Sleep(20 * time.Millisecond) // the sleep can only expose a bug, not cause a false failure
 		if got := size(); got != frozenAt {
 			t.Errorf("frozen processes wrote %d bytes", got-frozenAt)
@@ -146,19 +146,19 @@ func TestFreeze_SuspendsRanksButNotTheirParent(t *testing.T) {
 }
 
 func TestFreeze_OutlivesTheKeeper(t *testing.T) {
-	eachVersion(t, func(t *testing.T, name string) {
+	forEachCgroupVersion(t, func(t *testing.T, name string) {
 		command, size := appender(t)
-		a, _, keeper := spawn(t, request{Group: name, Commands: []Command{command}})
-		defer a.Group.Kill()
+		resp, _, keeper := spawn(t, request{Group: name, Commands: []Command{command}})
+		defer resp.Group.Kill()
 		eventually(t, "a first write", func() bool { return size() > 0 })
-		freeze(t, a.Group)
+		freeze(t, resp.Group)
 		frozenAt := size()
 		keeper.Process.Kill()
-		keeper.Process.Wait() // would wait for a frozen thread
-		if err := a.Group.Kill(); err != nil {
+		keeper.Process.Wait() // this would hang if one of the keeper's threads were frozen
+		if err := resp.Group.Kill(); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "the end of frozen processes", isEmpty(a.Group))
+		eventually(t, "the end of frozen processes", isEmpty(resp.Group))
 		if got := size(); got != frozenAt {
 			t.Errorf("killed processes wrote %d bytes", got-frozenAt)
 		}

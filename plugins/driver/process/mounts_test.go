@@ -15,12 +15,12 @@ func TestHide_AffectsOnlyLaterChildren(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	wait := shell("exec sleep 600", nil)
-	a, _, _ := spawn(t, request{Commands: []Command{wait, wait}, Hide: map[int][]string{0: dirs[:2], 1: dirs[2:]}})
-	if len(a.Errors) > 0 {
-		t.Fatal(a.Errors)
+	wait := shellCommand("exec sleep 600", nil)
+	resp, _, _ := spawn(t, request{Commands: []Command{wait, wait}, Hide: map[int][]string{0: dirs[:2], 1: dirs[2:]}})
+	if len(resp.Errors) > 0 {
+		t.Fatal(resp.Errors)
 	}
-	for pid, want := range map[int][]string{os.Getpid(): dirs, a.PIDs[0]: dirs[2:], a.PIDs[1]: nil} {
+	for pid, want := range map[int][]string{os.Getpid(): dirs, resp.PIDs[0]: dirs[2:], resp.PIDs[1]: nil} {
 		var visible []string
 		for _, dir := range dirs {
 			if _, err := os.Stat(fmt.Sprintf("/proc/%d/root%s/file", pid, dir)); err == nil {

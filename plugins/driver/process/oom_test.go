@@ -7,12 +7,12 @@ import (
 	"testing"
 )
 
-// The spawner runs at 500 in place of Nomad's -1000, which would need CAP_SYS_RESOURCE.
-func TestChildrenDoNotInheritOOMScoreAdj(t *testing.T) {
+// The spawner runs with an oom_score_adj of 500. Nomad's real value of -1000 would need CAP_SYS_RESOURCE.
+func TestStart_ResetsOOMScoreAdj(t *testing.T) {
 	t.Cleanup(setOOMScoreAdj(500))
-	a, _, spawner := spawn(t, request{Commands: []Command{{Path: "/bin/sleep", Argv: []string{"sleep", "600"}}}})
-	if len(a.OOM) != 1 || a.OOM[0] != "0" {
-		t.Errorf("child has oom_score_adj %v, want 0 (errors: %v)", a.OOM, a.Errors)
+	resp, _, spawner := spawn(t, request{Commands: []Command{{Path: "/bin/sleep", Argv: []string{"sleep", "600"}}}})
+	if len(resp.OOM) != 1 || resp.OOM[0] != "0" {
+		t.Errorf("child has oom_score_adj %v, want 0 (errors: %v)", resp.OOM, resp.Errors)
 	}
 	own, err := os.ReadFile(fmt.Sprintf("/proc/%d/oom_score_adj", spawner.Process.Pid))
 	if strings.TrimSpace(string(own)) != "500" {

@@ -36,7 +36,7 @@ func mountWithoutServer(t *testing.T) string {
 func TestFailures_ProbePathsTimesOutOnAHungMount(t *testing.T) {
 	patient := &Spawner{timeout: time.Minute}
 	if err := patient.ProbePaths([]string{"/", "/no/such/path"}); err != nil {
-		t.Errorf("paths that answer: %v", err)
+		t.Errorf("ProbePaths on responsive paths: %v", err)
 	}
 	impatient := &Spawner{timeout: 20 * time.Millisecond}
 	if err := impatient.ProbePaths([]string{mountWithoutServer(t)}); !errors.Is(err, ErrFileSystemHung) {

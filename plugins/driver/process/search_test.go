@@ -31,7 +31,7 @@ func TestWithEnv_MatchesWholeVariablesAnywhere(t *testing.T) {
 	}{
 		{[]string{variable, padding}, true},
 		{[]string{padding, variable}, true},
-		{[]string{"A=b"}, false}, // follows a match, whose buffer it reuses
+		{[]string{"A=b"}, false}, // WithEnv reads this environment into the buffer that held the previous match
 		{[]string{"X" + variable, variable + "x"}, false},
 	} {
 		cmd := exec.Command("/bin/sh", "-c", "echo; read line")
@@ -53,7 +53,8 @@ func TestWithEnv_MatchesWholeVariablesAnywhere(t *testing.T) {
 	}
 }
 
-// startAndAwaitOutput runs a command until the test ends. Only its output shows that the kernel has set its environment.
+// startAndAwaitOutput starts a command that runs until the test ends. It waits for the command's first output, which
+// is the only proof that the kernel has set up its environment.
 func startAndAwaitOutput(t *testing.T, cmd *exec.Cmd) {
 	t.Helper()
 	stdin, err := cmd.StdinPipe()

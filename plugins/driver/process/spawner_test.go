@@ -35,7 +35,7 @@ func TestMain(m *testing.M) {
 type request struct {
 	Group    string // the name of the lane's cgroup; "" for none
 	Commands []Command
-	// Hide lists directories to hide before a command, by its index.
+	// Hide maps the index of a command to the directories that are hidden before it starts.
 	Hide map[int][]string
 }
 
@@ -49,22 +49,22 @@ type response struct {
 }
 
 func start(s *Spawner, c Command) (*Child, error) {
-	reached, err := s.Prepare(c)
+	prepared, err := s.Prepare(c)
 	if err != nil {
 		return nil, err
 	}
-	return reached.Start(os.Stdout, os.Stderr)
+	return prepared.Start(os.Stdout, os.Stderr)
 }
 
 // runSpawner starts the commands, prints the response, and exits after the commands do.
 func runSpawner(encoded string) int {
 	runtime.GOMAXPROCS(1) // so that goroutines are scheduled on the main thread
 	var r request
-	var a response
+	var resp response
 	err := json.Unmarshal([]byte(encoded), &r)
 	if err == nil && r.Group != "" {
 		// The group is usable even if some cgroups are not permitted.
-		a.Group, _ = cgroup.Detect().Create(r.Group, cgroup.Limits{MemoryBytes: 256 << 20})
+		resp.Group, _ = cgroup.Detect().Create(r.Group, cgroup.Limits{MemoryBytes: 256 << 20})
 	}
 	for resource, soft := range map[int]uint64{unix.RLIMIT_NOFILE: 1 << 10, unix.RLIMIT_MEMLOCK: 1 << 16} {
 		var limit unix.Rlimit
@@ -78,7 +78,7 @@ func runSpawner(encoded string) int {
 	}
 	var s *Spawner
 	if err == nil {
-		s, err = NewSpawner(a.Group)
+		s, err = NewSpawner(resp.Group)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -88,25 +88,25 @@ func runSpawner(encoded string) int {
 	for i, c := range r.Commands {
 		for _, dir := range r.Hide[i] {
 			if err := s.Hide(dir); err != nil {
-				a.Errors = append(a.Errors, err.Error())
+				resp.Errors = append(resp.Errors, err.Error())
 			}
 		}
 		child, err := start(s, c)
 		if err != nil {
-			a.Errors = append(a.Errors, err.Error())
+			resp.Errors = append(resp.Errors, err.Error())
 			continue
 		}
 		adj, _ := os.ReadFile(fmt.Sprintf("/proc/%d/oom_score_adj", child.PID))
-		a.PIDs = append(a.PIDs, child.PID)
-		a.OOM = append(a.OOM, strings.TrimSpace(string(adj)))
+		resp.PIDs = append(resp.PIDs, child.PID)
+		resp.OOM = append(resp.OOM, strings.TrimSpace(string(adj)))
 		children = append(children, child)
 	}
 	own, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {
 		return 1
 	}
-	a.Own = string(own)
-	line, err := json.Marshal(a)
+	resp.Own = string(own)
+	line, err := json.Marshal(resp)
 	if err != nil {
 		return 1
 	}
@@ -118,7 +118,7 @@ func runSpawner(encoded string) int {
 }
 
 // spawn starts a spawner process, and returns when it has printed its response. The caller waits for it to exit.
-func spawn(t *testing.T, r request) (a response, output func() string, cmd *exec.Cmd) {
+func spawn(t *testing.T, r request) (resp response, output func() string, cmd *exec.Cmd) {
 	t.Helper()
 	encoded, err := json.Marshal(r)
 	if err != nil {
@@ -136,7 +136,7 @@ func spawn(t *testing.T, r request) (a response, output func() string, cmd *exec
 	t.Cleanup(func() {
 		cmd.Process.Kill()
 		cmd.Wait()
-		for deadline := time.Now().Add(10 * time.Second); a.Group.Remove() != nil && time.Now().Before(deadline); {
+		for deadline := time.Now().Add(10 * time.Second); resp.Group.Remove() != nil && time.Now().Before(deadline); {
 			time.Sleep(5 * time.Millisecond) // the kernel removes dead processes from the group with a delay
 		}
 	})
@@ -145,18 +145,18 @@ func spawn(t *testing.T, r request) (a response, output func() string, cmd *exec
 	for { // the response is mixed with the commands' output
 		line, err := reader.ReadBytes('\n')
 		if err != nil {
-			t.Fatalf("no answer: %v; it said %s", err, printed.Bytes())
+			t.Fatalf("the spawner process sent no response: %v; its output: %s", err, printed.Bytes())
 		}
-		if line[0] == '{' && json.Unmarshal(line, &a) == nil {
+		if line[0] == '{' && json.Unmarshal(line, &resp) == nil {
 			break
 		}
 		printed.Write(line)
 	}
-	return a, func() string { printed.ReadFrom(reader); return printed.String() }, cmd
+	return resp, func() string { printed.ReadFrom(reader); return printed.String() }, cmd
 }
 
-// self is a script that prints the attributes of its own process.
-const self = `
+// printAttributesScript prints the attributes of its own process.
+const printAttributesScript = `
 pid=$$
 echo "cwd $(readlink /proc/$pid/cwd)"
 echo "stdin $(readlink /proc/$pid/fd/0)"
@@ -168,7 +168,7 @@ tr '\0' '\n' < /proc/$pid/environ | sed 's/^/env /'
 sed 's/^/cgroup /' /proc/$pid/cgroup
 `
 
-func shell(script string, user *Credential) Command {
+func shellCommand(script string, user *Credential) Command {
 	return Command{Path: "/bin/sh", Argv: []string{"sh", "-c", script}, Env: []string{"A=b c", "PATH=/usr/bin:/bin"}, Dir: "/usr", Credential: user}
 }
 
@@ -179,16 +179,16 @@ func TestStart_SetsProcessAttributes(t *testing.T) {
 	}
 	for name, user := range map[string]*Credential{"own": nil, "other": {UID: 65534, GID: 65533, Groups: []int{65533, 7}}} {
 		t.Run(name, func(t *testing.T) {
-			c := shell(self, user)
+			c := shellCommand(printAttributesScript, user)
 			c.OOMScoreAdj = 321
-			a, output, cmd := spawn(t, request{Group: fmt.Sprintf("test-%d-%s", os.Getpid(), name), Commands: []Command{c}})
+			resp, output, cmd := spawn(t, request{Group: fmt.Sprintf("test-%d-%s", os.Getpid(), name), Commands: []Command{c}})
 			got := output()
-			if len(a.PIDs) != 1 {
-				t.Fatalf("it did not start: %v", a.Errors)
+			if len(resp.PIDs) != 1 {
+				t.Fatalf("the command did not start: %v", resp.Errors)
 			}
 			want := []string{
 				"cwd /usr", "stdin /dev/null",
-				fmt.Sprintf("parent, group, session %d %d %d", cmd.Process.Pid, a.PIDs[0], a.PIDs[0]),
+				fmt.Sprintf("parent, group, session %d %d %d", cmd.Process.Pid, resp.PIDs[0], resp.PIDs[0]),
 				"SigBlk: 0000000000000000", "NoNewPrivs: 0",
 				wantLimit(t, "Max open files", "files", unix.RLIMIT_NOFILE, 1<<20),
 				wantLimit(t, "Max locked memory", "bytes", unix.RLIMIT_MEMLOCK, unix.RLIM_INFINITY),
@@ -203,19 +203,19 @@ func TestStart_SetsProcessAttributes(t *testing.T) {
 			for i := range lines {
 				lines[i] = strings.TrimSpace(lines[i])
 			}
-			for _, line := range append(want, wantGroups(a.Group, lines)...) {
+			for _, line := range append(want, wantGroups(resp.Group, lines)...) {
 				if !slices.Contains(lines, line) {
-					t.Errorf("it is not %q:\n%s", line, got)
+					t.Errorf("the command's attributes lack %q:\n%s", line, got)
 				}
 			}
 			if !strings.Contains(got, "stdin /dev/null\n0\n1\n2\nparent") {
-				t.Errorf("it has other files open than 0, 1 and 2:\n%s", got)
+				t.Errorf("the command has open descriptors other than 0, 1 and 2:\n%s", got)
 			}
 			if n := strings.Count(got, "\nenv "); n != 2 {
-				t.Errorf("its environment has %d variables:\n%s", n, got)
+				t.Errorf("the command's environment has %d variables, want 2:\n%s", n, got)
 			}
-			if a.OOM[0] != "321" {
-				t.Errorf("its oom_score_adj is %s", a.OOM[0])
+			if resp.OOM[0] != "321" {
+				t.Errorf("oom_score_adj = %s, want 321", resp.OOM[0])
 			}
 		})
 	}
@@ -230,11 +230,11 @@ func wantLimit(t *testing.T, name, unit string, resource int, requested uint64) 
 		t.Fatal(err)
 	}
 	_, after, _ := strings.Cut(string(status), "CapEff:")
-	var rights uint64
-	if _, err := fmt.Sscanf(after, "%x", &rights); err != nil {
+	var capabilities uint64
+	if _, err := fmt.Sscanf(after, "%x", &capabilities); err != nil {
 		t.Fatal(err)
 	}
-	if rights&(1<<unix.CAP_SYS_RESOURCE) == 0 {
+	if capabilities&(1<<unix.CAP_SYS_RESOURCE) == 0 {
 		var limit unix.Rlimit
 		if err := unix.Getrlimit(resource, &limit); err != nil {
 			t.Fatal(err)
@@ -268,39 +268,39 @@ func wantGroups(g cgroup.Group, lines []string) []string {
 }
 
 // Every command starts in the group. Without a group, commands are in none.
-func TestEveryCommandIsInTheGroup(t *testing.T) {
+func TestStart_PutsEveryCommandInTheGroup(t *testing.T) {
 	name := fmt.Sprintf("test-%d-all", os.Getpid())
 	const starts = 8
-	a, output, _ := spawn(t, request{Group: name, Commands: slices.Repeat([]Command{shell("cat /proc/self/cgroup", nil)}, starts)})
-	if a.Group.V2 == "" && a.Group.V1 == "" {
-		t.Skip("no control group can be made here")
+	resp, output, _ := spawn(t, request{Group: name, Commands: slices.Repeat([]Command{shellCommand("cat /proc/self/cgroup", nil)}, starts)})
+	if resp.Group.V2 == "" && resp.Group.V1 == "" {
+		t.Skip("cannot create a cgroup")
 	}
-	if got := strings.Count(output(), "/gangd/"+name); len(a.PIDs) != starts || got%starts != 0 || got == 0 {
-		t.Errorf("%d of %d started, and %d groups were told", len(a.PIDs), starts, got)
+	if got := strings.Count(output(), "/gangd/"+name); len(resp.PIDs) != starts || got%starts != 0 || got == 0 {
+		t.Errorf("%d of %d commands started, and their output names the cgroup %d times", len(resp.PIDs), starts, got)
 	}
-	for line := range strings.Lines(a.Own) {
+	for line := range strings.Lines(resp.Own) {
 		if strings.Contains(line, "/gangd/"+name) && !strings.HasSuffix(line, "/keeper\n") {
-			t.Errorf("the process that starts them is itself in %s", line)
+			t.Errorf("the spawner process is itself in the commands' cgroup: %s", line)
 		}
 	}
-	_, output, _ = spawn(t, request{Commands: []Command{shell("cat /proc/self/cgroup", nil)}})
+	_, output, _ = spawn(t, request{Commands: []Command{shellCommand("cat /proc/self/cgroup", nil)}})
 	if strings.Contains(output(), "/gangd/"+name) {
-		t.Errorf("without a group it is in %s", output())
+		t.Errorf("a command without a group is in the lane's cgroup: %s", output())
 	}
 }
 
 // Commands die with their parent even after a change of user.
-func TestCommandsDieWithTheirParent(t *testing.T) {
-	commands := []Command{shell("exec sleep 600", nil)}
+func TestStart_CommandsDieWithTheirParent(t *testing.T) {
+	commands := []Command{shellCommand("exec sleep 600", nil)}
 	if os.Getuid() == 0 {
-		commands = append(commands, shell("exec sleep 600", &Credential{UID: 65534, GID: 65534}))
+		commands = append(commands, shellCommand("exec sleep 600", &Credential{UID: 65534, GID: 65534}))
 	}
-	a, _, cmd := spawn(t, request{Commands: commands})
-	if len(a.PIDs) != len(commands) {
-		t.Fatalf("not all started: %v", a.Errors)
+	resp, _, cmd := spawn(t, request{Commands: commands})
+	if len(resp.PIDs) != len(commands) {
+		t.Fatalf("not all commands started: %v", resp.Errors)
 	}
 	var refs []Ref
-	for _, pid := range a.PIDs {
+	for _, pid := range resp.PIDs {
 		ref, err := Find(pid)
 		if err != nil || !ref.Alive() {
 			t.Fatalf("process %d: %v", pid, err)
@@ -310,13 +310,13 @@ func TestCommandsDieWithTheirParent(t *testing.T) {
 	cmd.Process.Kill()
 	for deadline := time.Now().Add(10 * time.Second); slices.ContainsFunc(refs, Ref.Alive); {
 		if time.Now().After(deadline) {
-			t.Fatalf("of %v some live without their parent", refs)
+			t.Fatalf("some of the commands %v survived their parent", refs)
 		}
 	}
 }
 
 func TestStart_ReportsErrors(t *testing.T) {
-	a, _, _ := spawn(t, request{Commands: []Command{
+	resp, _, _ := spawn(t, request{Commands: []Command{
 		{Path: "/no/such/program", Argv: []string{"x"}, Dir: "/"},
 		{Path: "/bin/true", Argv: []string{"true"}, Dir: "/no/such/dir"},
 		{Path: "/etc/passwd", Argv: []string{"x"}, Dir: "/", Credential: &Credential{UID: 65534, GID: 65534}},
@@ -329,15 +329,15 @@ func TestStart_ReportsErrors(t *testing.T) {
 	if os.Getuid() != 0 {
 		want[2] = "start /etc/passwd in / as user 65534: operation not permitted"
 	}
-	if !slices.Equal(a.Errors, want) || len(a.PIDs) > 0 {
-		t.Errorf("got %q, want %q", a.Errors, want)
+	if !slices.Equal(resp.Errors, want) || len(resp.PIDs) > 0 {
+		t.Errorf("got %q, want %q", resp.Errors, want)
 	}
 }
 
 func TestSpawner_UnjoinableGroup(t *testing.T) {
 	for _, g := range []cgroup.Group{{V2: "/no/group"}, {V1: "/no/group"}, {Memory: "/no/group"}} {
 		if s, err := NewSpawner(g); s != nil || !errors.Is(err, os.ErrNotExist) {
-			t.Errorf("of %+v: a spawner %v, %v", g, s, err)
+			t.Errorf("NewSpawner(%+v) = %v, %v; want ErrNotExist", g, s, err)
 		}
 	}
 }
@@ -351,7 +351,7 @@ func TestPrepare_TimesOutOnAHungFileSystem(t *testing.T) {
 	s := &Spawner{timeout: 20 * time.Millisecond}
 	_, err := s.Prepare(Command{Path: path, Dir: "/"})
 	if err == nil || !strings.Contains(err.Error(), "within 20ms") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want a timeout error", err)
 	}
 	writer, err := os.OpenFile(path, os.O_RDWR, 0) // unblocks the pending open
 	if err != nil {

@@ -19,11 +19,11 @@ import (
 
 var shells = flag.String("shells", "bash,sh", "comma-separated shells whose traps are tested")
 
-// Programs print "ready PID" once their handlers are installed, and "saved" in the handler.
+// These test programs print "ready PID" once their signal handlers are installed. saverProgram prints "saved" in its handler.
 const (
-	idle   = `sh -c 'echo ready $PPID'; while :; do sleep 0.02; done`
-	saver  = `python3 -c 'import os, signal, time; signal.signal(signal.Signals["SIG" + os.environ["SIG"]], lambda *_: os.write(1, b"saved\n")); os.write(1, b"ready %d\n" % os.getpid()); [time.sleep(0.02) for _ in range(3000)]'`
-	sleeps = `sh -c 'echo ready $$; exec sleep 60'`
+	idleProgram  = `sh -c 'echo ready $PPID'; while :; do sleep 0.02; done`
+	saverProgram = `python3 -c 'import os, signal, time; signal.signal(signal.Signals["SIG" + os.environ["SIG"]], lambda *_: os.write(1, b"saved\n")); os.write(1, b"ready %d\n" % os.getpid()); [time.sleep(0.02) for _ in range(3000)]'`
+	sleepProgram = `sh -c 'echo ready $$; exec sleep 60'`
 )
 
 type runningScript struct {
@@ -62,8 +62,8 @@ func startScript(t *testing.T, shell, text string, s syscall.Signal) runningScri
 	return r
 }
 
-// saves signals a process, and reports whether the script saves rather than ends.
-func (r runningScript) saves(t *testing.T, pid int, s syscall.Signal) bool {
+// savesOnSignal signals a process, and reports whether the script saves rather than exits.
+func (r runningScript) savesOnSignal(t *testing.T, pid int, s syscall.Signal) bool {
 	t.Helper()
 	if err := syscall.Kill(pid, s); err != nil {
 		t.Fatal(err)
@@ -85,36 +85,36 @@ func forDefaultSignals(t *testing.T, name string, test func(*testing.T, syscall.
 func TestWorkers_ShellTraps(t *testing.T) {
 	const exit, save = `trap 'echo cleanup' EXIT; `, `trap 'echo saved' $SIG; `
 	for name, text := range map[string]string{
-		"none":                  idle,
-		"exit":                  exit + idle,
-		"save":                  save + idle,
-		"exit then save":        exit + save + idle,
-		"save then exit":        save + exit + idle,
-		"another signal":        exit + `trap 'echo saved' USR2; ` + idle,
-		"save removed":          exit + save + `trap - $SIG; ` + idle,
-		"exit removed":          exit + `trap - EXIT; ` + idle,
-		"not reached":           exit + `if false; then trap 'echo saved' USR1 TERM; fi; ` + idle,
-		"sourced and deleted":   exit + `echo "` + save + `" >lib; . ./lib; rm lib; ` + idle,
-		"subshell":              exit + save + `(` + idle + `); :`,
-		"subshell with exit":    exit + save + `(` + exit + idle + `); :`,
-		"subshell with both":    exit + `(` + exit + save + idle + `); :`,
-		"subshell with another": exit + save + `(trap : USR2; ` + idle + `); :`,
-		"background function":   exit + save + `f() { ` + idle + `; }; f & wait`,
-		"function with save":    exit + `f() { ` + save + idle + `; }; f | cat`,
-		"substitution":          exit + save + `exec 3>&1; x=$(exec >&3; ` + idle + `)`,
-		"no shebang":            exit + "cat >job <<'END'\n" + exit + save + idle + "\nEND\nchmod +x job; (./job; :); :",
-		"background":            exit + save + `{ ` + idle + `; } & wait`,
-		"background with exit":  exit + save + `{ ` + exit + idle + `; } & wait`,
-		"pipeline":              exit + save + `{ ` + idle + `; } | cat`,
-		"pipeline with exit":    exit + save + `{ ` + exit + idle + `; } | cat`,
-		"substitution and exit": exit + save + `exec 3>&1; x=$(exec >&3; ` + exit + idle + `)`,
+		"none":                  idleProgram,
+		"exit":                  exit + idleProgram,
+		"save":                  save + idleProgram,
+		"exit then save":        exit + save + idleProgram,
+		"save then exit":        save + exit + idleProgram,
+		"another signal":        exit + `trap 'echo saved' USR2; ` + idleProgram,
+		"save removed":          exit + save + `trap - $SIG; ` + idleProgram,
+		"exit removed":          exit + `trap - EXIT; ` + idleProgram,
+		"not reached":           exit + `if false; then trap 'echo saved' USR1 TERM; fi; ` + idleProgram,
+		"sourced and deleted":   exit + `echo "` + save + `" >lib; . ./lib; rm lib; ` + idleProgram,
+		"subshell":              exit + save + `(` + idleProgram + `); :`,
+		"subshell with exit":    exit + save + `(` + exit + idleProgram + `); :`,
+		"subshell with both":    exit + `(` + exit + save + idleProgram + `); :`,
+		"subshell with another": exit + save + `(trap : USR2; ` + idleProgram + `); :`,
+		"background function":   exit + save + `f() { ` + idleProgram + `; }; f & wait`,
+		"function with save":    exit + `f() { ` + save + idleProgram + `; }; f | cat`,
+		"substitution":          exit + save + `exec 3>&1; x=$(exec >&3; ` + idleProgram + `)`,
+		"no shebang":            exit + "cat >job <<'END'\n" + exit + save + idleProgram + "\nEND\nchmod +x job; (./job; :); :",
+		"background":            exit + save + `{ ` + idleProgram + `; } & wait`,
+		"background with exit":  exit + save + `{ ` + exit + idleProgram + `; } & wait`,
+		"pipeline":              exit + save + `{ ` + idleProgram + `; } | cat`,
+		"pipeline with exit":    exit + save + `{ ` + exit + idleProgram + `; } | cat`,
+		"substitution and exit": exit + save + `exec 3>&1; x=$(exec >&3; ` + exit + idleProgram + `)`,
 	} {
 		for shell := range strings.SplitSeq(*shells, ",") {
 			forDefaultSignals(t, shell+"/"+name, func(t *testing.T, s syscall.Signal) {
 				r := startScript(t, shell, text, s)
 				workers, err := Workers(r.pid, s)
 				_, explicitErr := WorkersForExplicitSignal(r.pid, s)
-				saves := r.saves(t, r.pid, s)
+				saves := r.savesOnSignal(t, r.pid, s)
 				if saves && (len(workers) != 1 || workers[0].PID != r.pid) || !saves && !errors.Is(err, ErrUnhandled) {
 					t.Errorf("saves = %t, but Workers = %v, %v", saves, workers, err)
 				}
@@ -135,13 +135,13 @@ func TestWorkers_Wrappers(t *testing.T) {
 		"xargs":             `xargs %s`,
 	} {
 		forDefaultSignals(t, name, func(t *testing.T, s syscall.Signal) {
-			r := startScript(t, "bash", fmt.Sprintf(wrapper, saver), s)
+			r := startScript(t, "bash", fmt.Sprintf(wrapper, saverProgram), s)
 			for _, find := range []func(int, syscall.Signal) ([]Ref, error){Workers, WorkersForExplicitSignal} {
-				if workers, err := find(r.root, s); len(workers) != 1 || workers[0].PID != r.pid || !r.saves(t, r.pid, s) {
+				if workers, err := find(r.root, s); len(workers) != 1 || workers[0].PID != r.pid || !r.savesOnSignal(t, r.pid, s) {
 					t.Errorf("got %v, %v; want process %d to save", workers, err, r.pid)
 				}
 			}
-			r = startScript(t, "bash", fmt.Sprintf(wrapper, sleeps), s)
+			r = startScript(t, "bash", fmt.Sprintf(wrapper, sleepProgram), s)
 			if workers, err := Workers(r.root, s); !errors.Is(err, ErrUnhandled) {
 				t.Errorf("without a handler: got %v, %v", workers, err)
 			}
@@ -164,14 +164,14 @@ func TestWorkers_RuntimesBesideAnotherProgramNeedAnExplicitSignal(t *testing.T) 
 	} {
 		forDefaultSignals(t, name, func(t *testing.T, s syscall.Signal) {
 			r := startScript(t, "bash", "trap : EXIT; "+text, s)
-			if workers, err := Workers(r.root, s); len(workers) != 1 || !r.saves(t, workers[0].PID, s) {
+			if workers, err := Workers(r.root, s); len(workers) != 1 || !r.savesOnSignal(t, workers[0].PID, s) {
 				t.Errorf("alone: got %v, %v; want a process that saves", workers, err)
 			}
 			r = startScript(t, "bash", "trap : EXIT; sleep 60 & until [ $(cat /proc/$!/comm) = sleep ]; do :; done; "+text, s)
 			if workers, err := Workers(r.root, s); !errors.Is(err, ErrUnhandled) {
 				t.Errorf("default signal: got %v, %v", workers, err)
 			}
-			if workers, err := WorkersForExplicitSignal(r.root, s); len(workers) != 1 || !r.saves(t, workers[0].PID, s) {
+			if workers, err := WorkersForExplicitSignal(r.root, s); len(workers) != 1 || !r.savesOnSignal(t, workers[0].PID, s) {
 				t.Errorf("explicit signal: got %v, %v; want a process that saves", workers, err)
 			}
 		})
@@ -186,28 +186,29 @@ func TestWorkers_MPILauncher(t *testing.T) {
 		signal syscall.Signal
 		sent   bool
 	}{
-		"handler":               {saver, syscall.SIGUSR1, true},
-		"no handler":            {sleeps, syscall.SIGUSR1, false},
-		"handler below a shell": {`sh -c '"$@"; :' - ` + saver, syscall.SIGUSR1, false},
-		"child without handler": {`sh -c 'trap : USR1; "$@"' - ` + sleeps, syscall.SIGUSR1, false},
-		"SIGTERM":               {saver, syscall.SIGTERM, false},
+		"handler":               {saverProgram, syscall.SIGUSR1, true},
+		"no handler":            {sleepProgram, syscall.SIGUSR1, false},
+		"handler below a shell": {`sh -c '"$@"; :' - ` + saverProgram, syscall.SIGUSR1, false},
+		"child without handler": {`sh -c 'trap : USR1; "$@"' - ` + sleepProgram, syscall.SIGUSR1, false},
+		"SIGTERM":               {saverProgram, syscall.SIGTERM, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := startScript(t, "bash", mpirun+c.rank, c.signal)
 			workers, err := Workers(r.root, c.signal)
-			if c.sent && (len(workers) != 1 || workers[0].PID != r.root || !r.saves(t, r.root, c.signal)) || !c.sent && !errors.Is(err, ErrUnhandled) {
+			if c.sent && (len(workers) != 1 || workers[0].PID != r.root || !r.savesOnSignal(t, r.root, c.signal)) || !c.sent && !errors.Is(err, ErrUnhandled) {
 				t.Errorf("got %v, %v; the launcher is process %d", workers, err, r.root)
 			}
 		})
 	}
 }
 
-// DeepSpeed's launcher starts all workers. Lightning's first process starts the others, and is worker 0.
+// The rank's command may or may not be a worker itself. DeepSpeed's launcher only starts the workers. Lightning's
+// first process starts the others, and is also worker 0.
 func TestWorkers_CommandIsNotARank(t *testing.T) {
 	for _, own := range []string{"-u LOCAL_RANK", "LOCAL_RANK=-1"} {
 		for childRank, want := range map[string]int{"0": 1, "1": 2} {
 			t.Run(own+"/"+childRank, func(t *testing.T) {
-				parent := "trap 'echo saved' $SIG; LOCAL_RANK=" + childRank + " " + saver + " & wait"
+				parent := "trap 'echo saved' $SIG; LOCAL_RANK=" + childRank + " " + saverProgram + " & wait"
 				r := startScript(t, "env "+own+" bash", parent, syscall.SIGUSR1)
 				workers, err := Workers(r.root, syscall.SIGUSR1)
 				if len(workers) != want || !slices.ContainsFunc(workers, func(w Ref) bool { return w.PID == r.pid }) {

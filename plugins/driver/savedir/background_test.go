@@ -78,7 +78,7 @@ func TestDetectLogs_ExemptsOnlyText(t *testing.T) {
 			t.Errorf("%s keeps growing, and the directory has settled: %t", name, settled)
 		}
 
-		g.writes += maxLogGrowth // it ends up larger than a log would be after so short a time
+		g.writes += maxLogGrowth // the file becomes larger than a log could be after so short a time
 		g.write(0, name)
 		for range 2 {
 			_, err := d.Scan(g.now)
@@ -87,7 +87,7 @@ func TestDetectLogs_ExemptsOnlyText(t *testing.T) {
 			g.now = g.now.Add(2 * d.settings.Settle)
 		}
 		if !d.Written() {
-			t.Errorf("%s has stopped growing, and is no save", name)
+			t.Errorf("%s has stopped growing, but does not count as a save", name)
 		}
 	}
 }

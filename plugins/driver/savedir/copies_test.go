@@ -26,7 +26,7 @@ func TestRestore_RanksDoNotOverwriteEachOther(t *testing.T) {
 }
 
 func TestRestore_CopiesKeepAttributesAndLinks(t *testing.T) {
-	g := newGang(t, layout(gang.LayoutShared), 1, 3)
+	g := newGang(t, withLayout(gang.LayoutShared), 1, 3)
 	writeVariedTree(g)
 	g.remove(0, "empty")
 	want := describe(t, g.dirs[0].Path)
@@ -39,13 +39,13 @@ func TestRestore_CopiesKeepAttributesAndLinks(t *testing.T) {
 	}
 }
 
-// Some ranks rewrite a large restored file. Each gets back what it wrote, or the save is refused.
+// Some ranks rewrite a large restored file. Either each rank later restores what it wrote, or the save is refused.
 func TestRestore_LargeFilesAreNeverMixed(t *testing.T) {
 	const world, firstRanks = 6, 0b001001
 	for _, writers := range []int{0b000001, firstRanks, 0b000010, 0b000011, 0b110000, 0b111111} {
 		for _, rename := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%06b rename=%v", writers, rename), func(t *testing.T) {
-				g := newGang(t, layout(gang.LayoutShared), 2, 3)
+				g := newGang(t, withLayout(gang.LayoutShared), 2, 3)
 				g.largeFiles = true
 				g.save(0, "state")
 				must(t, g.start(2, 3))
@@ -66,7 +66,7 @@ func TestRestore_LargeFilesAreNeverMixed(t *testing.T) {
 				if !rename && writers&^firstRanks != 0 {
 					g.settle()
 					if !errors.Is(g.checkShared(), errSharedChanged) {
-						t.Error("the save was accepted")
+						t.Error("the save was accepted, want errSharedChanged")
 					}
 					return
 				}
@@ -89,7 +89,8 @@ func (g *testGang) checkShared() (err error) {
 	return err
 }
 
-// Every rank executes each word of the script: a write, a deletion (-) or a rename (@). A comma is a scan.
+// Every rank executes each word of the script: a write (NAME), a deletion (-NAME) or a rename (OLD@NEW). A comma
+// triggers a scan.
 func TestCheckShared_FollowsTheFile(t *testing.T) {
 	for script, want := range map[string]error{
 		"state@next , next":               errSharedChanged,
@@ -149,7 +150,7 @@ func TestPlan_LargeShardsAreNotCopiedForEveryRank(t *testing.T) {
 	plan, err := Member{First: 8, Ranks: 8, World: 64, Settings: g.settings}.Plan(trees, g.now)
 	must(t, err)
 	if len(plan.Downloads) != 64+8+1 { // copies of the node's own shards, and of rank 0's
-		t.Errorf("got %d files", len(plan.Downloads))
+		t.Errorf("got %d downloads, want 73", len(plan.Downloads))
 	}
 }
 
@@ -192,7 +193,7 @@ func TestTrack_ATouchedCopyDoesNotReplaceTheNewSave(t *testing.T) {
 	}
 }
 
-func TestUpload_ARankTakesOverACopyByChangingIt(t *testing.T) {
+func TestUpload_RankOwnsACopyThatItChanges(t *testing.T) {
 	g := newGang(t, gang.CheckpointOptions{Layout: "shared"}, 2, 2)
 	g.runScript("state > ;")
 	restored := g.read(2, "state")

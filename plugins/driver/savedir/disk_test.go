@@ -28,14 +28,14 @@ func testFullDisk(t *testing.T, size int64) {
 	d.Parent = parent
 	d.files = parent.FS()
 
-	g.write(0, "config.json") // whole, and never written again
+	g.write(0, "config.json") // this file is complete, and is never written again
 	neighbor := filepath.Join(disk, "neighbour")
 	must(t, os.WriteFile(neighbor, make([]byte, 3<<20), 0o600))
 	model, err := os.Create(g.path(0, "model"))
 	must(t, err)
 	must(t, model.Truncate(size))
 	if _, err := model.Write(make([]byte, 2<<20)); err == nil {
-		t.Fatal("the save fits")
+		t.Fatal("the write succeeded, want a full disk")
 	}
 	must(t, model.Close())
 	g.settle()
@@ -43,7 +43,7 @@ func testFullDisk(t *testing.T, size int64) {
 	g.write(0, "optimizer")
 	g.settle()
 	if _, err := d.Snapshot(1); err == nil || !strings.Contains(err.Error(), "model may be truncated") {
-		t.Errorf("the truncated save: %v", err)
+		t.Errorf("Snapshot of the truncated save: got %v, want a truncation error", err)
 	}
 	g.write(0, "model")
 	g.settle()

@@ -24,7 +24,8 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// testGang has real directories on several members, a blob store and a fake clock. Lists of files are separated by spaces.
+// testGang is a gang with real checkpoint directories on several members, a blob store and a fake clock. Its methods
+// take lists of files as strings, separated by spaces.
 type testGang struct {
 	testing.TB
 	settings taskconfig.Checkpoint
@@ -37,9 +38,9 @@ type testGang struct {
 	warning    string // the last member's warning
 
 	attempt, step, world int
-	dirs                 map[int]*Dir // by first rank
+	dirs                 map[int]*Dir // keyed by the first rank that uses the directory
 	nodes                []*Node
-	downloads            int // the last member's downloads
+	downloads            int // the number of contents that the last member downloaded
 	newest               checkpoint.Manifest
 }
 
@@ -51,7 +52,7 @@ func newGang(t testing.TB, options gang.CheckpointOptions, members, ranks int) *
 	return g
 }
 
-func layout(l gang.CheckpointLayout) gang.CheckpointOptions {
+func withLayout(l gang.CheckpointLayout) gang.CheckpointOptions {
 	return gang.CheckpointOptions{Layout: string(l)}
 }
 
@@ -80,7 +81,7 @@ func (g *testGang) start(members, ranks int) error {
 		must(g, err)
 		g.Cleanup(func() { root.Close() })
 		must(g, g.newest.Download(g.Context(), g.store, plan.Downloads, root))
-		contents := make(map[checkpoint.Content]bool) // each is fetched once
+		contents := make(map[checkpoint.Content]bool) // each content is downloaded only once
 		for _, f := range plan.Downloads {
 			contents[f.Content] = true
 		}
@@ -206,7 +207,7 @@ func (g *testGang) files(rank int) string {
 	return strings.Join(names, " ")
 }
 
-func (g *testGang) expectFiles(rank int, want string) {
+func (g *testGang) requireFiles(rank int, want string) {
 	g.Helper()
 	if got := g.files(rank); got != want {
 		g.Errorf("attempt %d: rank %d has %q, want %q", g.attempt, rank, got, want)

@@ -9,7 +9,7 @@ import (
 )
 
 func TestMerge_ShardsGetTheirOwnFilesBack(t *testing.T) {
-	g := newGang(t, layout(gang.LayoutMerged), 3, 1)
+	g := newGang(t, withLayout(gang.LayoutMerged), 3, 1)
 	g.preferOwn = true
 	contents := func() (all [3]string) {
 		for rank := range all {
@@ -41,7 +41,7 @@ func TestMerge_WarnsIfAllGetOneVersion(t *testing.T) {
 		"only logs collide": {[][]string{{"state train.log .heartbeat", "rng1 train.log .heartbeat"}}, 2, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			g := newGang(t, layout(gang.LayoutMerged), 2, 1)
+			g := newGang(t, withLayout(gang.LayoutMerged), 2, 1)
 			g.preferOwn = c.preferOwn
 			for _, files := range c.saves {
 				g.save(0, files...)
@@ -56,10 +56,11 @@ func TestMerge_WarnsIfAllGetOneVersion(t *testing.T) {
 	}
 }
 
-// A shard that loads the highest step, or that had not saved yet, would continue another's work.
+// If the ranks are independent, a rank that loads the highest step, or that had not saved yet, would continue another
+// rank's work.
 func TestMerge_WarnsAJobOfOthersFiles(t *testing.T) {
 	for _, files := range [][]string{{"step-12", "step-10"}, {"state", ""}, {"alone"}} {
-		g := newGang(t, layout(gang.LayoutMerged), len(files), 1)
+		g := newGang(t, withLayout(gang.LayoutMerged), len(files), 1)
 		g.preferOwn = true
 		g.save(0, files...)
 		must(t, g.start(len(files), 1))

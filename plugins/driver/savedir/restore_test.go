@@ -14,7 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
-// describe lists a directory with all that a restore must preserve.
+// describe lists a directory's entries with every attribute that a restore must preserve.
 func describe(t *testing.T, dir string) string {
 	var lines []string
 	must(t, fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
@@ -40,7 +40,7 @@ func writeVariedTree(g *testGang) {
 }
 
 func TestRestore_PreservesAttributesOnEveryNode(t *testing.T) {
-	g := newGang(t, layout(gang.LayoutMerged), 2, 2)
+	g := newGang(t, withLayout(gang.LayoutMerged), 2, 2)
 	writeVariedTree(g)
 	must(t, os.Symlink(g.path(0, "best"), g.path(0, "c-1/absolute")))
 	want := describe(t, g.dirs[0].Path)
@@ -56,7 +56,7 @@ func TestRestore_PreservesAttributesOnEveryNode(t *testing.T) {
 }
 
 func TestCopy_PreservesAttributes(t *testing.T) {
-	g := newGang(t, layout(gang.LayoutMerged), 1, 1)
+	g := newGang(t, withLayout(gang.LayoutMerged), 1, 1)
 	writeVariedTree(g)
 	root, err := os.OpenRoot(t.TempDir())
 	must(t, err)
@@ -69,9 +69,9 @@ func TestCopy_PreservesAttributes(t *testing.T) {
 	}
 }
 
-// Trainer's rank 0 deletes old directories, to which the other nodes have added files.
+// With Hugging Face's Trainer, rank 0 deletes old directories to which the other nodes have added files.
 func TestMerge_DeletionsApplyToAllNodes(t *testing.T) {
-	g := newGang(t, layout(gang.LayoutMerged), 2, 1)
+	g := newGang(t, withLayout(gang.LayoutMerged), 2, 1)
 	g.save(0, "c-1/model c-1/rng0", "c-1/rng1")
 	g.write(0, "c-2/model c-2/rng0")
 	g.write(1, "c-2/rng1")
@@ -79,17 +79,17 @@ func TestMerge_DeletionsApplyToAllNodes(t *testing.T) {
 	g.remove(0, "c-2")
 	g.save(0, "c-3/model c-3/rng0", "c-3/rng1")
 	must(t, g.start(2, 1))
-	g.expectFiles(1, "c-1/model c-1/rng0 c-1/rng1 c-3/model c-3/rng0 c-3/rng1")
+	g.requireFiles(1, "c-1/model c-1/rng0 c-1/rng1 c-3/model c-3/rng0 c-3/rng1")
 
 	g.remove(0, "c-3")
 	g.remove(1, "c-1/model")
 	g.save(0, "c-4/model", "c-4/rng1")
 	must(t, g.start(2, 1))
-	g.expectFiles(0, "c-1/rng0 c-1/rng1 c-4/model c-4/rng1")
+	g.requireFiles(0, "c-1/rng0 c-1/rng1 c-4/model c-4/rng1")
 }
 
 func TestApplyRemovals_FreesTheOtherNodes(t *testing.T) {
-	g := newGang(t, layout(gang.LayoutMerged), 2, 1)
+	g := newGang(t, withLayout(gang.LayoutMerged), 2, 1)
 	g.save(0, "c-1/shard0 work/", "c-1/shard1 work/old")
 	g.remove(0, "c-1")
 	g.remove(0, "work")
@@ -99,18 +99,18 @@ func TestApplyRemovals_FreesTheOtherNodes(t *testing.T) {
 	g.write(1, "work/new")
 	g.settle()
 	g.dirs[1].ApplyRemovals(trees[0].Removed)
-	g.expectFiles(1, "c-2/shard1 work/new")
+	g.requireFiles(1, "c-2/shard1 work/new")
 }
 
 func TestPlan_HiddenFilesDoNotPreventAResize(t *testing.T) {
 	g := newGang(t, gang.CheckpointOptions{}, 2, 1)
 	g.save(1, "s/0.distcp s/.metadata .heartbeat", "s/1.distcp .heartbeat")
 	must(t, g.start(2, 2))
-	g.expectFiles(3, "s/.metadata s/0.distcp s/1.distcp")
+	g.requireFiles(3, "s/.metadata s/0.distcp s/1.distcp")
 }
 
 func TestMerge_LaterWritesWin(t *testing.T) {
-	g := newGang(t, layout(gang.LayoutMerged), 2, 1)
+	g := newGang(t, withLayout(gang.LayoutMerged), 2, 1)
 	g.save(0, "best work/a")
 	g.remove(0, "work")
 	g.settle()
@@ -119,9 +119,9 @@ func TestMerge_LaterWritesWin(t *testing.T) {
 	g.now = g.now.Add(-time.Hour) // the new nodes' clocks are behind
 	g.save(0, "", "best")
 	must(t, g.start(2, 1))
-	g.expectFiles(0, "best work/b")
+	g.requireFiles(0, "best work/b")
 	if g.read(0, "best") != g.read(1, "best") || g.read(0, "best")[0] != '1' {
-		t.Errorf("best is %q and %q", g.read(0, "best"), g.read(1, "best"))
+		t.Errorf("the ranks have %q and %q in best, want rank 1's version in both", g.read(0, "best"), g.read(1, "best"))
 	}
 }
 
@@ -140,7 +140,7 @@ func TestPlan_DirectoryForEachRank(t *testing.T) {
 		"shared":             {[]string{"a", "b"}, "shared", 2, "a b"},
 		"per_rank":           {[]string{"m s", "s", "s", "s"}, "per_rank", 2, "s"},
 	} {
-		g := newGang(t, layout(c.layout), len(c.saved), 1)
+		g := newGang(t, withLayout(c.layout), len(c.saved), 1)
 		g.save(1, c.saved...)
 		must(t, g.start(2, 2))
 		if got := g.files(3); got != c.lastRank || g.downloads != c.downloads {
@@ -151,7 +151,7 @@ func TestPlan_DirectoryForEachRank(t *testing.T) {
 
 func TestPlan_SameNameOnEveryRank(t *testing.T) {
 	for _, l := range []gang.CheckpointLayout{gang.LayoutAuto, gang.LayoutShared, gang.LayoutPerRank} {
-		g := newGang(t, layout(l), 2, 2)
+		g := newGang(t, withLayout(l), 2, 2)
 		g.save(1, "state", "state", "state", "state")
 		must(t, g.start(2, 2))
 		for rank := range 4 {
@@ -166,7 +166,7 @@ func TestPlan_PerRankFilesNeedTheSameWorld(t *testing.T) {
 	g := newGang(t, gang.CheckpointOptions{}, 2, 1)
 	g.save(1, "s0", "s1")
 	if err := g.start(2, 2); !errors.Is(err, checkpoint.ErrUnusable) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want ErrUnusable", err)
 	}
 }
 
@@ -181,7 +181,7 @@ func TestTrack_OnlyTheOwnerSavesARestoredFile(t *testing.T) {
 	want := g.read(0, "model")
 	must(t, g.start(2, 2))
 	for rank := range 4 {
-		g.expectFiles(rank, "model")
+		g.requireFiles(rank, "model")
 		if g.read(rank, "model") != want {
 			t.Errorf("rank %d has an old model", rank)
 		}
@@ -204,16 +204,16 @@ func TestRestore_FormatOfRelease2957c51d(t *testing.T) {
 	g.newest.Shards[1].Rank = 1
 	g.step = 1
 	must(t, checkpoint.Commit(t.Context(), g.store, g.newest))
-	for range 3 { // the last one has pruned the release's checkpoint
+	for range 3 { // by the last round, the checkpoint in the old format has been pruned
 		must(t, g.start(2, 1))
 		for rank := range 2 {
 			older, errOlder := os.Stat(g.path(rank, "latest/last.ckpt"))
 			newer, errNewer := os.Stat(g.path(rank, "latest/last-v1.ckpt"))
 			must(t, errors.Join(errOlder, errNewer))
 			if !newer.ModTime().After(older.ModTime()) {
-				t.Errorf("rank %d cannot tell the newest file", rank)
+				t.Errorf("rank %d: the newer file does not have the later modification time", rank)
 			}
-			g.expectFiles(rank, "latest run/last-v1.ckpt run/last.ckpt")
+			g.requireFiles(rank, "latest run/last-v1.ckpt run/last.ckpt")
 		}
 		g.save(0)
 	}
@@ -229,6 +229,6 @@ func TestRestore_FormatOfRelease6e0c557(t *testing.T) {
 		g.newest.Shards = append(g.newest.Shards, shard)
 	}
 	must(t, g.start(1, 2))
-	g.expectFiles(0, "tree")
-	g.expectFiles(1, "other")
+	g.requireFiles(0, "tree")
+	g.requireFiles(1, "other")
 }

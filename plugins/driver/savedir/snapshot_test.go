@@ -27,7 +27,7 @@ func TestSnapshot_KeptFiles(t *testing.T) {
 			g.write(0, c.before)
 			g.save(1, c.written)
 			must(t, g.start(1, 1))
-			g.expectFiles(0, c.want)
+			g.requireFiles(0, c.want)
 		})
 	}
 }
@@ -75,7 +75,7 @@ func TestUpload_ConcurrentChanges(t *testing.T) {
 }
 
 func TestUpload_ReadsOnlyNewFiles(t *testing.T) {
-	g := newGang(t, layout(gang.LayoutMerged), 1, 1)
+	g := newGang(t, withLayout(gang.LayoutMerged), 1, 1)
 	g.save(0, "c-1/model")
 	for _, resume := range []bool{false, true} {
 		if resume {
@@ -93,17 +93,17 @@ func TestUpload_ReadsOnlyNewFiles(t *testing.T) {
 }
 
 func TestUpload_ReplacesLostContent(t *testing.T) {
-	g := newGang(t, layout(gang.LayoutMerged), 1, 1)
+	g := newGang(t, withLayout(gang.LayoutMerged), 1, 1)
 	g.save(0, "best")
 	keys, err := g.store.Keys(t.Context(), "checkpoints/sea-1/files/")
 	must(t, errors.Join(err, g.store.Remove(t.Context(), keys...)))
 	g.save(0, "last")
 	must(t, g.start(1, 1))
-	g.expectFiles(0, "best last")
+	g.requireFiles(0, "best last")
 }
 
 func TestScan_FindsAWriteThatPreservesSizeAndTime(t *testing.T) {
-	g := newGang(t, layout(gang.LayoutMerged), 1, 1)
+	g := newGang(t, withLayout(gang.LayoutMerged), 1, 1)
 	name := g.path(0, "state")
 	at := time.Unix(1, 0)
 	for _, content := range []string{"old", "new"} {
@@ -120,7 +120,7 @@ func TestScan_FindsAWriteThatPreservesSizeAndTime(t *testing.T) {
 }
 
 func TestScan_RejectsWhatCannotBeSaved(t *testing.T) {
-	g := newGang(t, layout(gang.LayoutMerged), 1, 1)
+	g := newGang(t, withLayout(gang.LayoutMerged), 1, 1)
 	g.write(0, "\xff")
 	if _, err := g.dirs[0].Scan(g.now); err == nil || !strings.Contains(err.Error(), "UTF-8") {
 		t.Errorf("invalid name: %v", err)
@@ -142,7 +142,7 @@ func TestScan_RejectsWhatCannotBeSaved(t *testing.T) {
 func TestCheckSpace_NamesTheShortfall(t *testing.T) {
 	parent := newGang(t, gang.CheckpointOptions{}, 1, 1).dirs[0].Parent
 	if err := CheckSpace(parent, []checkpoint.File{{Content: checkpoint.Content{Bytes: 1 << 60}}}); !errors.Is(err, ErrDiskFull) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want ErrDiskFull", err)
 	}
 }
 
@@ -167,7 +167,7 @@ func TestKeepNewest_KeepsTheTargetsOfLinks(t *testing.T) {
 			g.save(1, name)
 			must(t, g.start(1, 1))
 		}
-		g.expectFiles(0, want)
+		g.requireFiles(0, want)
 		if g.warning != "" {
 			t.Errorf("link to %s: %s", target, g.warning)
 		}

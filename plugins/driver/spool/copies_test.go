@@ -27,7 +27,7 @@ func addTestCopy(t *testing.T, spool, name string, bytes int, age time.Duration)
 	must(t, addCopy(spool, name, func(to string) error { return os.Rename(dir, to) }))
 }
 
-func TestCopies_YieldToAgeAndToOtherUsersOfTheDisk(t *testing.T) {
+func TestCopies_AreTrimmedByAgeAndFreeSpace(t *testing.T) {
 	const mib = 1 << 20
 	spool := t.TempDir()
 	mount(t, "tmpfs", spool, "size=20m")
@@ -49,7 +49,7 @@ func TestCopies_YieldToAgeAndToOtherUsersOfTheDisk(t *testing.T) {
 			got = append(got, entry.Name())
 		}
 		if !slices.Equal(got, c.want) {
-			t.Errorf("beside %d MiB of other files, it keeps %q, want %q", c.used/mib, got, c.want)
+			t.Errorf("with %d MiB of other files, the kept copies are %q, want %q", c.used/mib, got, c.want)
 		}
 	}
 }

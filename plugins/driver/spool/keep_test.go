@@ -49,7 +49,7 @@ func TestKeep_BeforeARestartOmitsOnlyWhatTheCheckpointHas(t *testing.T) {
 
 	_, err = KeepUnfinished(l.alloc, l.laneDir, true)
 	must(t, err)
-	l.want(files{"changed": "2", "new": "3"})
+	l.requireOutput(files{"changed": "2", "new": "3"})
 }
 
 func TestKeep_FollowsNoLinkInPlaceOfTheOutputDirectory(t *testing.T) {
@@ -76,9 +76,9 @@ func TestKeep_OnAFullDisk(t *testing.T) {
 	kept, err := Keep(l.alloc, l.laneDir, Outcome{Succeeded: true, Final: &checkpoint.PartPlan{}})
 	must(t, err)
 	if !kept.FinalPart {
-		t.Error("there was no room for the outcome")
+		t.Error("the outcome was not recorded on the full disk")
 	}
-	l.want(files{"model": "1", "log": "2"}) // the pre-existing file belongs to the template
+	l.requireOutput(files{"model": "1", "log": "2"}) // the pre-existing file belongs to the template
 }
 
 func TestKeep_WithoutRoot(t *testing.T) {
@@ -96,7 +96,7 @@ func TestKeep_WithoutRoot(t *testing.T) {
 	l.run(`mkdir $out/closed local/read-only; printf 1 >$out/closed/a; printf 2 >local/read-only/b; printf 3 >c
 		chmod 0 $out/closed/a $out/closed c; chmod 500 local/read-only $out`)
 	l.keep()
-	l.want(files{"closed/a": "1", "read-only/b": "2", "c": "3"})
+	l.requireOutput(files{"closed/a": "1", "read-only/b": "2", "c": "3"})
 }
 
 func TestKeep_AnImagesStartAndHomeDirectories(t *testing.T) {
@@ -126,17 +126,17 @@ func TestKeep_AnImagesStartAndHomeDirectories(t *testing.T) {
 			l.register()
 			l.run("for rank in 0 1; do (cd ../$rank/root; " + c.script + "); done")
 			if kept := l.keep(); kept.Files != (c.want != nil) {
-				t.Errorf("kept: %+v", kept)
+				t.Errorf("unexpected result of Keep: %+v", kept)
 			}
-			if warnings := l.want(c.want); warnings != nil {
-				t.Errorf("warnings: %q", warnings)
+			if warnings := l.requireOutput(c.want); warnings != nil {
+				t.Errorf("got warnings %q, want none", warnings)
 			}
 		})
 	}
 }
 
-// asTenantBehind makes the run a tenant's, whose command starts with a launcher.
-func (l *lab) asTenantBehind(launcher string) {
+// runAsTenantWithLauncher configures the lane to run as a tenant, with a command that starts with the launcher.
+func (l *lab) runAsTenantWithLauncher(launcher string) {
 	words := strings.Fields(launcher + " program")
 	l.draft.Task.User = &process.Credential{UID: 65534, GID: 65534}
 	l.draft.Lane.RunAsTenant = true
@@ -148,23 +148,23 @@ func (l *lab) asTenantBehind(launcher string) {
 func TestKeep_WithholdsRootsPrivateFilesBehindAnyLauncher(t *testing.T) {
 	for _, launcher := range []string{"", "env", "docker run", "apptainer exec"} {
 		l := newLab(t, t.TempDir())
-		l.asTenantBehind(launcher)
+		l.runAsTenantWithLauncher(launcher)
 		l.run("umask 077; printf 1 >local/.env; printf 2 >token; mkdir local/keys; printf 3 >local/keys/key")
 		l.register()
 		l.run("mv local/.env local/a; mv token $out; mv local/keys local/b; printf 4 >$out/model; chown 65534 $out/model")
 		l.keep()
-		l.want(files{"model": "4"})
+		l.requireOutput(files{"model": "4"})
 	}
 }
 
 func TestKeep_DeliversWhatALauncherWritesAsRoot(t *testing.T) {
 	for _, launcher := range []string{"script", "docker run", "sudo apptainer exec"} {
 		l := newLab(t, t.TempDir())
-		l.asTenantBehind(launcher)
+		l.runAsTenantWithLauncher(launcher)
 		l.register()
 		l.run("umask 077; printf 1 >$out/model")
 		l.keep()
-		l.want(files{"model": "1"})
+		l.requireOutput(files{"model": "1"})
 	}
 }
 
@@ -174,7 +174,7 @@ func TestKeep_FollowsALinkToADirectoryThatTheProgramWrote(t *testing.T) {
 	l.register()
 	l.run("mkdir local/run; printf 2 >local/run/model; ln -s $PWD/local/run $out/best; ln -s $PWD/local/given $out/data")
 	l.keep()
-	l.want(files{"run/model": "2", "best/model": "2"})
+	l.requireOutput(files{"run/model": "2", "best/model": "2"})
 }
 
 func TestKeep_DropsAShortcutToTheOutputDirectorySilently(t *testing.T) {
@@ -182,7 +182,7 @@ func TestKeep_DropsAShortcutToTheOutputDirectorySilently(t *testing.T) {
 	l.register()
 	l.run("ln -s $out local/outputs; printf 1 >local/outputs/model; ln -s $PWD/local $out/home; ln -s outputs/model local/through")
 	l.keep()
-	if warnings := l.want(files{"model": "1", "through": "1"}); warnings != nil {
-		t.Errorf("warnings: %q", warnings)
+	if warnings := l.requireOutput(files{"model": "1", "through": "1"}); warnings != nil {
+		t.Errorf("got warnings %q, want none", warnings)
 	}
 }

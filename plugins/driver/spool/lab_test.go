@@ -30,7 +30,7 @@ func must(t *testing.T, errs ...error) {
 	}
 }
 
-// lab is a node with one lane, whose run has not started.
+// lab is a test node with one lane, whose run has not started.
 type lab struct {
 	*testing.T
 	alloc    allocdir.Dir
@@ -75,7 +75,7 @@ func (l *lab) keep() Kept {
 	return kept
 }
 
-// uploadNew performs one round of Serve, whose watcher would stop synctest's clock.
+// uploadNew performs one round of Serve. It avoids Serve itself, whose watcher would stop synctest's clock.
 func (l *lab) uploadNew() {
 	for _, name := range l.uploader.scan(l.Context(), spoolPath(l.alloc)) {
 		l.uploader.uploadNew(l.Context(), filepath.Join(spoolPath(l.alloc), name))
@@ -95,8 +95,8 @@ func (l *lab) store() *blob.Store {
 	return store
 }
 
-// want uploads the spool, and returns the warnings about the output.
-func (l *lab) want(want files) []string {
+// requireOutput uploads the spool, checks the gang's output, and returns the warnings about that output.
+func (l *lab) requireOutput(want files) []string {
 	l.Helper()
 	l.uploadNew()
 	got, listing := deliverytest.Fetch(l.T, l.store(), &gang.Record{ID: "sea-1", Attempt: 1})

@@ -33,22 +33,22 @@ func TestUploader_OutlastsAnOutageOfAnyLength(t *testing.T) {
 			go l.uploader.retryDeferred(t.Context())
 
 			if len(l.entries()) != 2 || Pending(state) || !Failing(state) {
-				t.Fatalf("the spool has %v; it delays a reboot: %t, and scale-in: %t", l.entries(), Pending(state), Failing(state))
+				t.Fatalf("the spool has %v, pending = %t, failing = %t; want two failing entries", l.entries(), Pending(state), Failing(state))
 			}
 			if uploads := l.uploader.Uploads(); len(uploads) != 1 || !uploads[0].Failing || uploads[0].Problem == "" {
-				t.Errorf("the node reports %v", uploads)
+				t.Errorf("Uploads() = %v, want one failing upload with a problem", uploads)
 			}
 			for _, dir := range l.entries() {
 				must(t, os.Chtimes(dir, time.Time{}, time.Now().Add(-age)))
 			}
 			if Failing(state) != (age < 72*time.Hour) {
-				t.Errorf("after %v, it delays scale-in: %t", age, Failing(state))
+				t.Errorf("after %v, failing = %t; want true only for 72 hours", age, Failing(state))
 			}
 
 			time.Sleep(3 * time.Minute)
 			must(t, os.WriteFile(filepath.Join(l.storeDir, blob.IDKey), []byte(`"id"`), 0o644))
 			time.Sleep(2 * time.Minute)
-			l.want(files{"model": "weights"})
+			l.requireOutput(files{"model": "weights"})
 			if log, err := os.ReadFile(l.storeDir + "/logs/0"); string(log) != "line" || l.uploader.Uploads() != nil {
 				t.Errorf("the log has %q, %v; the node reports %v", log, err, l.uploader.Uploads())
 			}
@@ -107,7 +107,7 @@ func TestUpload_DistrustsFilesThatWereNotFlushedBeforeAReboot(t *testing.T) {
 			rebooted := bytes.Replace(gang.Encode(r), []byte(link.BootID()), []byte("earlier"), 1)
 			must(t, os.WriteFile(filepath.Join(entry, runFile), rebooted, 0o600))
 
-			warnings := l.want(files{"model": "1", "state": "2"})
+			warnings := l.requireOutput(files{"model": "1", "state": "2"})
 			m, err := delivery.Read(t.Context(), l.store(), delivery.Ref{Gang: "sea-1", Attempt: 1})
 			must(t, err)
 			final, err := checkpoint.UncommittedFinalParts(t.Context(), l.store(), "sea-1")
@@ -127,17 +127,18 @@ func TestUpload_KeepsAnEarlierUploadIfARebootRevivesItsEntry(t *testing.T) {
 	entry := l.entries()[0]
 	backup := t.TempDir() + "/entry"
 	must(t, os.CopyFS(backup, os.DirFS(entry)))
-	l.want(files{"model": "weights"})
+	l.requireOutput(files{"model": "weights"})
 
 	r, err := readRun(backup)
 	must(t, err)
 	r.BootID = "earlier"
 	must(t, os.WriteFile(filepath.Join(backup, runFile), gang.Encode(r), 0o600), os.Truncate(backup+"/0/model", 0))
 	must(t, os.Rename(backup, entry+"-revived"))
-	l.want(files{"model": "weights"})
+	l.requireOutput(files{"model": "weights"})
 }
 
-// runOfRelease05 has an output directory, a project, a checkpoint directory and the task directory.
+// runOfRelease05 is a run file as release 0.5 wrote it. It lists an output directory, a project, a checkpoint
+// directory and the task directory.
 const runOfRelease05 = `{"gang":"sea-1","attempt":1,"member":0,"blob_url":%q,"dirs":[
 	{"base":%[2]q,"name":"local/output/sea-1-1","paths":["/local/output/sea-1-1"],"suffix":""},
 	{"base":%[2]q,"name":"local/files","paths":["/local/files"],"suffix":".project","baseline":{".":{},"src":{}}},
@@ -157,8 +158,8 @@ func TestUpload_ReadsTheSpoolOfRelease05(t *testing.T) {
 			must(t, os.WriteFile(filepath.Join(l.alloc.CurrentRun(), runFile), description, 0o600))
 			l.run(script)
 			l.keep()
-			if warnings := l.want(files{"a": "1", "b": "2", "c": "3", "d": "4"}); warnings != nil {
-				t.Errorf("warnings: %q", warnings)
+			if warnings := l.requireOutput(files{"a": "1", "b": "2", "c": "3", "d": "4"}); warnings != nil {
+				t.Errorf("got warnings %q, want none", warnings)
 			}
 		})
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// slowService responds after two minutes.
+// slowService is a fake metadata service that responds after two minutes.
 type slowService struct{}
 
 func (slowService) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -19,14 +19,14 @@ func (slowService) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 }
 
-func TestOnlyTheFirstListOfAzureEventsMayTakeTwoMinutes(t *testing.T) {
+func TestAzure_OnlyTheFirstPollMayTakeTwoMinutes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &azure{service: service{&http.Client{Transport: slowService{}}, "http://127.0.0.1"}, name: "gpu_3"}
 		if _, err := poll(t.Context(), a); err != nil {
 			t.Errorf("first request: %v", err)
 		}
 		if _, err := poll(t.Context(), a); err == nil {
-			t.Error("a later request outlasted a preemption notice")
+			t.Error("the second request waited two minutes, want a timeout")
 		}
 	})
 }

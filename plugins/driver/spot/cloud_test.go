@@ -11,64 +11,64 @@ import (
 
 var now = time.Date(2026, 12, 24, 22, 0, 0, 0, time.UTC)
 
-// responses is a fake metadata service. It maps "METHOD /path?query" to the response, provided that the request has
+// responses describes a fake metadata service. It maps "METHOD /path?query" to the response. The request must have
 // the header that the real service requires.
 type responses map[string]string
 
-func serve(t *testing.T, header, value string, a responses) service {
+func serve(t *testing.T, header, value string, bodies responses) service {
 	t.Helper()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		values, known := a[r.Method+" "+r.URL.String()]
+		body, known := bodies[r.Method+" "+r.URL.String()]
 		switch {
 		case r.Header.Get(header) != value && r.Method == http.MethodGet:
 			w.WriteHeader(http.StatusUnauthorized)
 		case !known:
 			w.WriteHeader(http.StatusNotFound)
 		default:
-			fmt.Fprint(w, values)
+			fmt.Fprint(w, body)
 		}
 	}))
 	t.Cleanup(s.Close)
 	return service{s.Client(), s.URL}
 }
 
-func check(t *testing.T, from Source, goneAt time.Time, reason string) {
+func checkNotice(t *testing.T, source Source, goneAt time.Time, reason string) {
 	t.Helper()
-	n, err := from.poll(t.Context(), now)
+	n, err := source.poll(t.Context(), now)
 	if err != nil || !n.GoneAt.Equal(goneAt) || !strings.Contains(n.Reason, reason) {
-		t.Errorf("heard %+v, %v; want the node gone at %v: %s", n, err, goneAt, reason)
+		t.Errorf("poll = %+v, %v; want GoneAt %v and reason %s", n, err, goneAt, reason)
 	}
 }
 
-func TestAWS(t *testing.T) {
+func TestAWS_ReportsInstanceActions(t *testing.T) {
 	const action = "GET /latest/meta-data/spot/instance-action"
 	values := responses{"PUT /latest/api/token": "t1", "GET /latest/meta-data/events/recommendations/rebalance": `{"noticeTime":"2026-12-24T21:00:00Z"}`}
 	a := &aws{service: serve(t, "X-aws-ec2-metadata-token", "t1", values)}
-	check(t, a, time.Time{}, "")
+	checkNotice(t, a, time.Time{}, "")
 	values[action] = `{"action": "terminate", "time": "2026-12-24T22:02:00Z"}`
-	check(t, a, now.Add(2*time.Minute), "terminate")
+	checkNotice(t, a, now.Add(2*time.Minute), "terminate")
 	a.token = "of six hours ago"
-	check(t, a, now.Add(2*time.Minute), "terminate")
+	checkNotice(t, a, now.Add(2*time.Minute), "terminate")
 	values[action] = `<html>`
 	if n, err := a.poll(t.Context(), now); err == nil {
-		t.Errorf("heard %+v of a page", n)
+		t.Errorf("poll of an HTML page = %+v, want an error", n)
 	}
 }
 
-func TestGoogleCloud(t *testing.T) {
+func TestGCP_ReportsPreemptionAndMaintenance(t *testing.T) {
 	const preempted, event = "GET /computeMetadata/v1/instance/preempted", "GET /computeMetadata/v1/instance/maintenance-event"
 	values := responses{preempted: "FALSE", event: "NONE"}
 	g := gcp{serve(t, "Metadata-Flavor", "Google", values)}
-	check(t, g, time.Time{}, "")
+	checkNotice(t, g, time.Time{}, "")
 	values[event] = "MIGRATE_ON_HOST_MAINTENANCE" // the VM keeps running
-	check(t, g, time.Time{}, "")
+	checkNotice(t, g, time.Time{}, "")
 	values[event] = "TERMINATE_ON_HOST_MAINTENANCE"
-	check(t, g, now.Add(time.Hour), "maintenance")
+	checkNotice(t, g, now.Add(time.Hour), "maintenance")
 	values[preempted] = "TRUE"
-	check(t, g, now.Add(30*time.Second), "preempting")
+	checkNotice(t, g, now.Add(30*time.Second), "preempting")
 }
 
-func TestAzure(t *testing.T) {
+func TestAzure_ReportsScheduledEvents(t *testing.T) {
 	const events = "GET /metadata/scheduledevents?api-version=2020-07-01"
 	event := func(kind, vm, notBefore string) string {
 		return fmt.Sprintf(`{"EventId":"1","EventStatus":"Scheduled","EventType":%q,"ResourceType":"VirtualMachine","Resources":[%q],"NotBefore":%q}`, kind, vm, notBefore)
@@ -92,6 +92,6 @@ func TestAzure(t *testing.T) {
 		{event("Terminate", "gpu_3", ""), now, "Terminate"},
 	} {
 		values[events] = `{"DocumentIncarnation":1,"Events":[` + c.events + `]}`
-		check(t, a, c.goneAt, c.reason)
+		checkNotice(t, a, c.goneAt, c.reason)
 	}
 }

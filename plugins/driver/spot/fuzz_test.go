@@ -37,10 +37,10 @@ func FuzzNotice(f *testing.F) {
 			t.Fatal(err)
 		}
 		cloud := service{&http.Client{Transport: fixedResponse(text)}, "http://cloud"}
-		for _, from := range []Source{&aws{service: cloud}, gcp{cloud}, &azure{service: cloud}, file(notice)} {
-			n, err := poll(t.Context(), from)
+		for _, source := range []Source{&aws{service: cloud}, gcp{cloud}, &azure{service: cloud}, file(notice)} {
+			n, err := poll(t.Context(), source)
 			if err == nil && n.GoneAt.IsZero() != (n.Reason == "") || len(n.Reason) > maxReasonBytes {
-				t.Errorf("%T makes of %q the notice %+v", from, text, n)
+				t.Errorf("%T parsed %q into the invalid notice %+v", source, text, n)
 			}
 		}
 	})

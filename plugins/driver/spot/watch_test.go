@@ -12,13 +12,13 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-func TestFile(t *testing.T) {
+func TestFile_ParsesNotices(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "notice")
-	from, err := Parse("file:" + path)
+	source, err := Parse("file:" + path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	check(t, from, time.Time{}, "")
+	checkNotice(t, source, time.Time{}, "")
 	for content, want := range map[string]struct {
 		goneAt time.Time
 		reason string
@@ -31,28 +31,28 @@ func TestFile(t *testing.T) {
 		if err := errors.Join(os.WriteFile(path, []byte(content), 0o600), os.Chtimes(path, now, now)); err != nil {
 			t.Fatal(err)
 		}
-		check(t, from, want.goneAt, want.reason)
+		checkNotice(t, source, want.goneAt, want.reason)
 	}
 	if err := os.WriteFile(path, []byte("soon"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if n, err := from.poll(t.Context(), now); err == nil {
-		t.Errorf("soon is %+v", n)
+	if n, err := source.poll(t.Context(), now); err == nil {
+		t.Errorf("poll of an invalid time = %+v, want an error", n)
 	}
 	for _, s := range []string{"", "file:relative", "file:", "AWS"} {
-		if from, err := Parse(s); err == nil {
-			t.Errorf("%q is read as %v", s, from)
+		if source, err := Parse(s); err == nil {
+			t.Errorf("Parse(%q) = %v, want an error", s, source)
 		}
 	}
 }
 
-// script is a Source that returns the next notice of a list at each poll, once a second.
-type script struct {
+// scriptedSource is a Source that returns the next notice of a list at each poll.
+type scriptedSource struct {
 	notices []Notice // a notice with a time but no reason stands for an error
 	next    int
 }
 
-func (s *script) poll(context.Context, time.Time) (Notice, error) {
+func (s *scriptedSource) poll(context.Context, time.Time) (Notice, error) {
 	n := s.notices[min(s.next, len(s.notices)-1)]
 	s.next++
 	if n.Reason == "" && !n.GoneAt.IsZero() {
@@ -73,14 +73,14 @@ func TestWatch_ReportsEachChangeOnce(t *testing.T) {
 		var reported []Notice
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		defer cancel()
-		Watch(ctx, &script{notices: []Notice{{}, failed, first, first, failed, first, moved, soon, later, {}, {}}}, hclog.NewNullLogger(), func(n Notice) { reported = append(reported, n) })
+		Watch(ctx, &scriptedSource{notices: []Notice{{}, failed, first, first, failed, first, moved, soon, later, {}, {}}}, hclog.NewNullLogger(), func(n Notice) { reported = append(reported, n) })
 		want := []Notice{first, moved, soon, {}}
 		if len(reported) != len(want) {
-			t.Fatalf("told %+v, want %+v", reported, want)
+			t.Fatalf("reported %+v, want %+v", reported, want)
 		}
 		for i := range want {
 			if reported[i] != want[i] {
-				t.Errorf("told %+v, want %+v", reported[i], want[i])
+				t.Errorf("reported %+v, want %+v", reported[i], want[i])
 			}
 		}
 	})

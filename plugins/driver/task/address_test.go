@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestDefaultAddressIsTheRouteToTheAgentsInConsul(t *testing.T) {
+func TestAddressFinder_UsesTheRouteToTheAgentsInConsul(t *testing.T) {
 	consul := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("X-Consul-LastContact", "0")
 		io.WriteString(w, `[{"ServiceAddress": "127.0.0.1", "ServicePort": 4751}, {"Address": "10.1.0.5", "ServicePort": 4751}]`)

@@ -15,13 +15,13 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-func testChecker(changed chan struct{}) *checker {
+func newTestChecker(changed chan struct{}) *checker {
 	return &checker{findAddress: func(context.Context) (string, error) { return "127.0.0.1", nil }, changed: changed}
 }
 
 func TestChecker_RefusalCountsAsReached(t *testing.T) {
 	changed := make(chan struct{}, 1)
-	k := testChecker(changed)
+	k := newTestChecker(changed)
 	k.dial = func(_ context.Context, _, address string) (net.Conn, error) {
 		host, _, _ := net.SplitHostPort(address)
 		if host == "accepts" {
@@ -33,16 +33,16 @@ func TestChecker_RefusalCountsAsReached(t *testing.T) {
 	}
 	got := k.run(t.Context(), &linkpb.Check{Peers: []string{"accepts", "refuses", "drops", "::1"}})
 	if !slices.Equal(got.Reached, []bool{true, true, false, false}) {
-		t.Errorf("reached %v", got.Reached)
+		t.Errorf("Reached = %v, want true only for the first two peers", got.Reached)
 	}
 	<-changed
 	if k.probeAddress() != "127.0.0.1" {
-		t.Errorf("its address is %q", k.probeAddress())
+		t.Errorf("probeAddress() = %q, want 127.0.0.1", k.probeAddress())
 	}
 }
 
 func TestChecker_ProbesThePeersOwnPort(t *testing.T) {
-	k := testChecker(nil)
+	k := newTestChecker(nil)
 	k.ports = portrange.Range{First: 61000, Last: 61099}
 	k.refreshAddress(t.Context())
 	for peer, want := range map[string]string{k.probeAddress(): "127.0.0.1:61099", "plain": "plain:60998", "::1": "[::1]:60998"} {
@@ -59,7 +59,7 @@ func TestChecker_ProbesThePeersOwnPort(t *testing.T) {
 }
 
 func TestChecker_UnsharedStore(t *testing.T) {
-	named := func() (url, id string) {
+	newStore := func() (url, id string) {
 		url = "file://" + t.TempDir()
 		id, err := blob.Identify(t.Context(), url)
 		if err != nil {
@@ -67,18 +67,18 @@ func TestChecker_UnsharedStore(t *testing.T) {
 		}
 		return url, id
 	}
-	leaders, id := named()
-	followers, _ := named()
+	leaderURL, id := newStore()
+	followerURL, _ := newStore()
 	for name, c := range map[string]struct {
 		url, id  string
 		unshared bool
 	}{
-		"the leader's directory":    {leaders, id, false},
-		"another agent's directory": {followers, id, true},
+		"the leader's directory":    {leaderURL, id, false},
+		"another agent's directory": {followerURL, id, true},
 		"an empty directory":        {"file://" + t.TempDir(), id, true},
-		"a leader without an ID":    {followers, "", false},
+		"a leader without an ID":    {followerURL, "", false},
 	} {
-		got := testChecker(nil).run(t.Context(), &linkpb.Check{BlobUrl: c.url, StoreId: c.id}).BlobError
+		got := newTestChecker(nil).run(t.Context(), &linkpb.Check{BlobUrl: c.url, StoreId: c.id}).BlobError
 		if c.unshared != strings.Contains(got, "not shared") || !c.unshared && got != "" {
 			t.Errorf("%s: the error is %q", name, got)
 		}
@@ -86,7 +86,7 @@ func TestChecker_UnsharedStore(t *testing.T) {
 }
 
 func TestChecker_BlobStore(t *testing.T) {
-	k := testChecker(nil)
+	k := newTestChecker(nil)
 	dir := t.TempDir()
 	check := &linkpb.Check{BlobUrl: "file://" + dir}
 	if got := k.run(t.Context(), check); got.BlobError != "" {
@@ -99,6 +99,6 @@ func TestChecker_BlobStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := k.run(t.Context(), check).BlobError; !strings.Contains(got, "not a directory") {
-		t.Errorf("the error is %q", got)
+		t.Errorf("BlobError = %q, want a failed write", got)
 	}
 }

@@ -32,13 +32,13 @@ func requireReleasedLane(t *testing.T, dir string) {
 		t.Fatal(err)
 	}
 	for name, value := range map[string]any{"handle.json": handle, "config.json": config, "keeper.json": keeper, "exit.json": exit} {
-		var was, is any
+		var before, after any
 		stored, readErr := os.ReadFile(dir + name)
 		encoded, encodeErr := json.Marshal(value)
-		if err := errors.Join(readErr, encodeErr, json.Unmarshal(stored, &was), json.Unmarshal(encoded, &is)); err != nil {
+		if err := errors.Join(readErr, encodeErr, json.Unmarshal(stored, &before), json.Unmarshal(encoded, &after)); err != nil {
 			t.Fatal(err)
 		}
-		for _, lost := range compat.Missing(was, is) {
+		for _, lost := range compat.Missing(before, after) {
 			t.Errorf("%s: %s", name, lost)
 		}
 	}

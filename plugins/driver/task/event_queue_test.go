@@ -15,16 +15,16 @@ import (
 // The newest events reach Nomad, and the number of dropped events is logged once.
 func TestEventQueue_LogsDroppedEvents(t *testing.T) {
 	var log bytes.Buffer
-	m := newEventQueue(hclog.New(&hclog.LoggerOptions{Output: &log}))
+	queue := newEventQueue(hclog.New(&hclog.LoggerOptions{Output: &log}))
 	for i := range maxQueuedEvents + 3 {
-		m.put(plugin.TaskEvent{Message: strconv.Itoa(i)})
+		queue.put(plugin.TaskEvent{Message: strconv.Itoa(i)})
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var taken []string
-	_ = m.deliver(ctx, func(e plugin.TaskEvent) {
+	_ = queue.deliver(ctx, func(e plugin.TaskEvent) {
 		taken = append(taken, e.Message)
 		if len(taken) == maxQueuedEvents {
-			m.put(plugin.TaskEvent{Message: "more"})
+			queue.put(plugin.TaskEvent{Message: "more"})
 		}
 		if e.Message == "more" {
 			cancel()
@@ -34,6 +34,6 @@ func TestEventQueue_LogsDroppedEvents(t *testing.T) {
 		t.Errorf("%d events reached Nomad, the first is %q", len(taken), taken[0])
 	}
 	if strings.Count(log.String(), "[WARN]") != 1 || !strings.Contains(log.String(), "dropped=3") {
-		t.Errorf("logged: %s", log.String())
+		t.Errorf("got log %s, want one warning about 3 dropped events", log.String())
 	}
 }

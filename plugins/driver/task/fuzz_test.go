@@ -11,11 +11,11 @@ import (
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
-// The config block of a template is parsed twice: by gangd, from Nomad's stored job, when a gang is submitted, and by
-// the driver, when a lane is opened. The two must agree, so that gangd accepts no gang whose lanes cannot start, and
-// refuses none that could run. The exception is that gangd rejects what HCL silently drops: a null in a list or a
-// block, and a key named "//".
-func FuzzBlock(f *testing.F) {
+// The config block of a template is parsed twice. gangd parses it from Nomad's stored job when a gang is submitted,
+// and the driver parses it when a lane is opened. The two must agree, so that gangd accepts no gang whose lanes
+// cannot start, and refuses no gang that could run. The one exception is that gangd rejects two things that HCL
+// silently drops: a null in a list or a block, and a key named "//".
+func FuzzConfigBlock_ParsersAgree(f *testing.F) {
 	for _, block := range []string{
 		`{"command": "sh"}`,
 		`{"command": "sh", "args": ["-c", 5, true, 1.5], "env": [{"A": "1", "B": 2}], "processes": "node", "protocol": "none"}`,
@@ -41,22 +41,22 @@ func FuzzBlock(f *testing.F) {
 		if json.Unmarshal(text, &block) != nil || block == nil {
 			return
 		}
-		kept, err := json.Marshal(block)
-		if err != nil || strings.Contains(string(kept), "${") || strings.Contains(string(kept), "%{") {
-			return // only the node knows the value of a variable
+		storedJSON, err := json.Marshal(block)
+		if err != nil || strings.Contains(string(storedJSON), "${") || strings.Contains(string(storedJSON), "%{") {
+			return // "${" and "%{" start an interpolation, which only the node can resolve, so such input is skipped
 		}
-		settings, problems := taskconfig.Parse(block)
+		gangdSettings, gangdProblems := taskconfig.Parse(block)
 		c := taskconfig.Default()
-		sent, err := plugintest.ParseBlock(taskSchema, kept)
+		driverConfig, err := plugintest.ParseBlock(taskSchema, storedJSON)
 		if err == nil {
-			c, err = decodeLaneConfig(plugin.TaskConfig{DriverConfig: sent})
+			c, err = decodeLaneConfig(plugin.TaskConfig{DriverConfig: driverConfig})
 		}
-		own, more := c.Settings()
-		strict := strings.Contains(string(kept), "null") || strings.Contains(string(kept), `"//"`)
-		if refused := err != nil || len(more) > 0; refused && len(problems) == 0 || !refused && len(problems) > 0 && !strict {
-			t.Errorf("%s: gangd finds %v, the driver %v, %v", kept, problems, err, more)
-		} else if !refused && !reflect.DeepEqual(own, settings) {
-			t.Errorf("%s: to gangd it is %+v, to the driver %+v", kept, settings, own)
+		driverSettings, driverProblems := c.Settings()
+		gangdIsStricter := strings.Contains(string(storedJSON), "null") || strings.Contains(string(storedJSON), `"//"`)
+		if driverRefuses := err != nil || len(driverProblems) > 0; driverRefuses && len(gangdProblems) == 0 || !driverRefuses && len(gangdProblems) > 0 && !gangdIsStricter {
+			t.Errorf("%s: gangd and the driver disagree on validity: gangd's problems are %v; the driver's error is %v and its problems are %v", storedJSON, gangdProblems, err, driverProblems)
+		} else if !driverRefuses && !reflect.DeepEqual(driverSettings, gangdSettings) {
+			t.Errorf("%s: the settings differ: gangd parsed %+v, and the driver parsed %+v", storedJSON, gangdSettings, driverSettings)
 		}
 	})
 }

@@ -44,18 +44,18 @@ func aliveAndDead(t *testing.T) (alive, dead process.Ref) {
 	return alive, process.Ref{PID: cmd.Process.Pid, Started: 1}
 }
 
-func TestOldLanesAreCollected(t *testing.T) {
+func TestCollectGarbage_RemovesOldDeadLanes(t *testing.T) {
 	stateDir := t.TempDir()
 	alive, dead := aliveAndDead(t)
 	old := time.Now().Add(-2 * gcAge)
-	long := map[string]bool{}
+	wantKept := map[string]bool{}
 	for name, c := range map[string]struct {
 		keeper    process.Ref
 		old, stay bool
 	}{
-		"old and dead":   {dead, true, false},
-		"old and living": {alive, true, true},
-		"dead just now":  {dead, false, true},
+		"old and dead":  {dead, true, false},
+		"old and alive": {alive, true, true},
+		"recently dead": {dead, false, true},
 	} {
 		dir := createLane(t, stateDir, name, c.keeper)
 		if c.old {
@@ -63,7 +63,7 @@ func TestOldLanesAreCollected(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		long[string(dir)] = c.stay
+		wantKept[string(dir)] = c.stay
 	}
 	foreign := stateDir + "/no-lane"
 	if err := os.Mkdir(foreign, 0o755); err != nil {
@@ -72,11 +72,11 @@ func TestOldLanesAreCollected(t *testing.T) {
 	if err := os.Chtimes(foreign, old, old); err != nil {
 		t.Fatal(err)
 	}
-	long[foreign] = true
+	wantKept[foreign] = true
 	collectGarbage(stateDir, hclog.NewNullLogger())
-	for dir, stay := range long {
+	for dir, stay := range wantKept {
 		if _, err := os.Stat(dir); (err == nil) != stay {
-			t.Errorf("%s: stays should be %v, got %v", dir, stay, err)
+			t.Errorf("%s: want kept = %v, but stat returned %v", dir, stay, err)
 		}
 	}
 }

@@ -51,7 +51,7 @@ func TestKernel_AdmitsWhatItCanIsolate(t *testing.T) {
 			}
 		}
 
-		// doctor warns exactly where the setting makes a difference.
+		// `gangd doctor` must warn exactly where allow_weak_isolation makes a difference.
 		attributes := slices.Collect(maps.Keys(c.kernel.attributes(true)))
 		warns := slices.ContainsFunc(needs.RiskAttributes(), func(a string) bool { return slices.Contains(attributes, a) })
 		if want := c.byDefault != c.withSetting; warns != want {

@@ -7,7 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
-func TestMountsThatWouldBreakTheLaneAreRefused(t *testing.T) {
+func TestMountsOf_RejectsMountsThatBreakTheLane(t *testing.T) {
 	for m, valid := range map[plugin.TaskMount]bool{
 		{TaskPath: "/models"}: true, {TaskPath: "/run/gangd2"}: true, {TaskPath: "/data", HostPath: "/data/"}: true,
 		{TaskPath: "/"}: false, {TaskPath: "/data"}: false, {TaskPath: "."}: false, {TaskPath: "/run"}: false, {TaskPath: "/run/gangd/x"}: false,
@@ -20,7 +20,7 @@ func TestMountsThatWouldBreakTheLaneAreRefused(t *testing.T) {
 	}
 }
 
-func TestALaneNeedsExactlyItsPinnedGPUs(t *testing.T) {
+func TestCheckPinning_RequiresExactlyThePinnedGPUs(t *testing.T) {
 	for pinned, valid := range map[string]bool{"": true, "b,a": true, "a": false, "a,c": false, "a,b,c": false} {
 		err := checkPinning(plugin.TaskConfig{
 			Env:       map[string]string{taskconfig.PinnedVariable: pinned},

@@ -11,9 +11,9 @@ func TestLaneNamespace_Check(t *testing.T) {
 		leaders []string
 		allowed bool
 	}{
-		"the leader's": {leaders: []string{"gpu"}, allowed: true},
-		"another":      {leaders: []string{"default"}},
-		"changed":      {leaders: []string{"default", "gpu"}, allowed: true},
+		"the leader's namespace":         {leaders: []string{"gpu"}, allowed: true},
+		"another namespace":              {leaders: []string{"default"}},
+		"the leader's namespace changed": {leaders: []string{"default", "gpu"}, allowed: true},
 	} {
 		n := newLaneNamespace()
 		for _, announced := range c.leaders {
@@ -29,6 +29,6 @@ func TestLaneNamespace_NeedsALeader(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := newLaneNamespace().check(ctx, "default"); !errors.Is(err, context.Canceled) {
-		t.Errorf("got %v, want it to wait", err)
+		t.Errorf("got %v, want check to block until the context is canceled", err)
 	}
 }

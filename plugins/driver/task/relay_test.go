@@ -33,6 +33,6 @@ func TestRelay_ARestartedPluginTakesOverTheSocket(t *testing.T) {
 	}
 	again.Close()
 	if info, err := os.Stat(socket); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("the socket is %v, error %v; want it to be its owner's alone", info.Mode(), err)
+		t.Errorf("the socket is %v, error %v; want mode 0600", info.Mode(), err)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-func TestSelfCheckReportsEachChangeOnce(t *testing.T) {
+func TestSelfCheck_ReportsEachChangeOnce(t *testing.T) {
 	changed := make(chan struct{}, 8)
 	check := &selfCheck{log: hclog.NewNullLogger(), changed: changed}
 	dir := filepath.Join(t.TempDir(), "state")

@@ -20,11 +20,11 @@ func TestShutdown_FindsTheStateDirOfARunningPlugin(t *testing.T) {
 	registerStateDir(registry, stale, other)
 	code := ShutdownMain([]string{"-state-dir", t.TempDir(), "-registry", registry})
 	if code != 0 || announcedShutdown(live) == nil || announcedShutdown(stale) != nil {
-		t.Fatalf("exit code %d; the running plugin is told %v, and the exited one %v", code, announcedShutdown(live), announcedShutdown(stale))
+		t.Fatalf("exit code %d; announced shutdown for the running plugin = %v, for the exited plugin = %v; want it only for the running one", code, announcedShutdown(live), announcedShutdown(stale))
 	}
 	registerStateDir(registry, live, other)
 	if announcedShutdown(live) == nil {
-		t.Error("a restart of the plugin called the shutdown off")
+		t.Error("a restart of the plugin canceled the shutdown")
 	}
 	registerStateDir(t.TempDir(), live, self)
 	if announcedShutdown(live) != nil {

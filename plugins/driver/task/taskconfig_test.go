@@ -42,10 +42,10 @@ func TestLaneConfig_FromATask(t *testing.T) {
 	}
 	if c.Lane != "lane-1" || strings.Join(c.UUIDs(), " ") != "GPU-a-1 GPU-b-2" || c.Ranks() != 1 || c.Protocol != "gangd" ||
 		c.Env["A"] != "task" || c.Env["B"] != "config" || c.KillGrace.Minutes() != 1 || c.MemoryBytes != 200<<20 {
-		t.Errorf("lane %+v", c)
+		t.Errorf("unexpected lane config: %+v", c)
 	}
 	if filepath.Base(c.Command) != "sh" || !filepath.IsAbs(c.Command) {
-		t.Errorf("command %q", c.Command)
+		t.Errorf("Command = %q, want the absolute path of sh", c.Command)
 	}
 }
 
@@ -83,7 +83,7 @@ func TestLaneConfig_PrependsTheLauncher(t *testing.T) {
 	}
 	_, err = laneConfig(validTask(t, "launcher = [\"no-such-launcher\"]\ncommand = \"sh\""), lane.Node{})
 	if err == nil || !strings.Contains(err.Error(), `config.launcher: "no-such-launcher" not found in PATH`) {
-		t.Errorf("a launcher that is not there: %v", err)
+		t.Errorf("missing launcher: got %v, want a not-found error", err)
 	}
 }
 
@@ -95,12 +95,12 @@ func TestLaneConfig_PassesRailsToNCCL(t *testing.T) {
 		rails []string
 		want  string
 	}{
-		"in rank order":         {rails: many, want: "=r2,r1"},
-		"once":                  {rails: slices.Repeat([]string{"r0"}, 11), want: "=r0"},
-		"not known":             {},
-		"not all known":         {rails: many[:10]},
-		"the template's":        {rails: many, hcl: `env { NCCL_IB_HCA = "^mlx5_9" }`, want: "^mlx5_9"},
-		"the template has none": {rails: many, hcl: `env { NCCL_IB_HCA = "" }`},
+		"in rank order":                    {rails: many, want: "=r2,r1"},
+		"duplicates are listed once":       {rails: slices.Repeat([]string{"r0"}, 11), want: "=r0"},
+		"no rails":                         {},
+		"a GPU without a rail":             {rails: many[:10]},
+		"the template's value wins":        {rails: many, hcl: `env { NCCL_IB_HCA = "^mlx5_9" }`, want: "^mlx5_9"},
+		"the template clears the variable": {rails: many, hcl: `env { NCCL_IB_HCA = "" }`},
 	} {
 		got, err := laneConfig(validTask(t, "command = \"sh\"\n"+c.hcl), lane.Node{Rails: c.rails})
 		if err != nil || got.Env["NCCL_IB_HCA"] != c.want {
@@ -125,7 +125,7 @@ func TestLaneConfig_CommandInTheTaskDir(t *testing.T) {
 		t.Fatal(err)
 	}
 	if c, err := laneConfig(task, lane.Node{}); err != nil || c.Command != path {
-		t.Errorf("command %q, %v", c.Command, err)
+		t.Errorf("Command = %q, %v; want the script in the task directory", c.Command, err)
 	}
 }
 
@@ -140,7 +140,7 @@ func TestLaneConfig_ErrorsNameTheField(t *testing.T) {
 		"kill_grace":    {hcl: `kill_grace = "soon"`, want: `config.kill_grace: "soon" is not a duration such as "5s"`},
 		"long grace":    {hcl: `kill_grace = "1h"`, want: `config.kill_grace: "1h" is not between 0s and 10m0s`},
 		"ready_timeout": {hcl: `ready_timeout = "0s"`, want: `config.ready_timeout: "0s" is not between`},
-		"two at once":   {hcl: "processes = \"x\"\nprotocol = \"y\"", want: "config.processes: \"x\" is neither \"gpu\" nor \"node\"\nconfig.protocol: \"y\""},
+		"two errors":    {hcl: "processes = \"x\"\nprotocol = \"y\"", want: "config.processes: \"x\" is neither \"gpu\" nor \"node\"\nconfig.protocol: \"y\""},
 		"Apptainer's bind": {hcl: `image = "registry.example/wan:1"`, corrupt: func(t *plugin.TaskConfig) { t.Env["APPTAINER_BIND"] = "/data" },
 			want: "env: images do not run under Apptainer: replace APPTAINER_BIND with volume and volume_mount blocks"},
 		"no lane":     {corrupt: func(t *plugin.TaskConfig) { t.Env = nil }, want: "meta.gangd_lane: "},
@@ -163,7 +163,7 @@ func TestLaneConfig_ErrorsNameTheField(t *testing.T) {
 	}
 	task := validTask(t, `command = "no-such-program"`)
 	if _, err := laneConfig(task, lane.Node{}); err == nil || !strings.Contains(err.Error(), `config.command: "no-such-program" not found in PATH`) {
-		t.Errorf("a command that is not there: %v", err)
+		t.Errorf("missing command: got %v, want a not-found error", err)
 	}
 }
 
@@ -220,7 +220,7 @@ func TestNodeConfig_PassesGangdAddressesToKeepers(t *testing.T) {
 	want.MaxProcessesPerGPU = 16384
 	want.IMEXChannels = map[string]int{"acme": 1, "zeta/lab": 2}
 	if err != nil || !reflect.DeepEqual(c.keeperSettings(), want) {
-		t.Errorf("keepers are told %+v, %v", c.keeperSettings(), err)
+		t.Errorf("unexpected keeper settings: %+v, %v", c.keeperSettings(), err)
 	}
 }
 
@@ -242,7 +242,7 @@ func TestGPUsOf_ErrorIsDeterministic(t *testing.T) {
 			task.DeviceEnv[gpuPrefix+name] = "none"
 		}
 		if _, err := laneConfig(task, lane.Node{}); err == nil || !strings.Contains(err.Error(), "the variable GANGD_GPU_a ") {
-			t.Fatalf("got %v", err)
+			t.Fatalf("got %v, want an error about GANGD_GPU_a", err)
 		}
 	}
 }

@@ -21,9 +21,9 @@ func TestUploadHold_EndsWithTheUploads(t *testing.T) {
 		want           time.Duration
 		fails, stopped bool
 	}{
-		"a slow upload":   {want: time.Minute},
-		"a failed upload": {want: time.Minute, fails: true},
-		"Nomad stops it":  {stopped: true},
+		"a slow upload":        {want: time.Minute},
+		"a failed upload":      {want: time.Minute, fails: true},
+		"Nomad stops the task": {stopped: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			check := func(errs ...error) {
@@ -50,11 +50,11 @@ func TestUploadHold_EndsWithTheUploads(t *testing.T) {
 			}
 			_, err = d.WaitTask(t.Context(), config.ID)
 			if took := time.Since(began).Truncate(10 * time.Second); took != c.want {
-				t.Errorf("%s: it stopped after %v, want %v", name, took, c.want)
+				t.Errorf("%s: the task stopped after %v, want %v", name, took, c.want)
 			}
 			check(err, d.DestroyTask(t.Context(), config.ID, false))
 			if _, err := d.InspectTask(t.Context(), config.ID); !errors.Is(err, plugin.ErrTaskNotFound) {
-				t.Errorf("%s: after its destruction: %v", name, err)
+				t.Errorf("%s: InspectTask after DestroyTask = %v, want ErrTaskNotFound", name, err)
 			}
 		})
 	}

@@ -10,10 +10,10 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-func TestPeersGetTheDefaultAddress(t *testing.T) {
+func TestStartCache_AdvertisesTheDefaultAddress(t *testing.T) {
 	d := New("test", hclog.NewNullLogger())
 	dir := t.TempDir()
-	d.address.last = "127.0.0.1"                                         // a new lookup would leave loopback
+	d.address.last = "127.0.0.1"                                         // a new lookup would return an address other than loopback
 	if err := os.Mkdir(filepath.Join(dir, "files"), 0o700); err != nil { // an existing cache is served without an order
 		t.Fatal(err)
 	}
@@ -23,7 +23,7 @@ func TestPeersGetTheDefaultAddress(t *testing.T) {
 	for range node.Changed() {
 		if address := node.Report().Address; address != "" {
 			if want := net.JoinHostPort(d.address.last, "64120"); address != want {
-				t.Errorf("peers are sent to %s, want %s", address, want)
+				t.Errorf("the address for peers is %s, want %s", address, want)
 			}
 			return
 		}

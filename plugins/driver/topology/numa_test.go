@@ -35,9 +35,9 @@ func TestSysfs_Bindings_NodesWithoutGPUs(t *testing.T) {
 		ranks [][]string
 		cpu   lane.CPU
 	}{
-		"whole server":          {ranks: ranks},
-		"all of its CPU":        {ranks: ranks, cpu: lane.CPU{Fraction: 1}},
-		"others hold most GPUs": {ranks: ranks[:1]},
+		"whole server":               {ranks: ranks},
+		"lane requests all CPU":      {ranks: ranks, cpu: lane.CPU{Fraction: 1}},
+		"other lanes hold most GPUs": {ranks: ranks[:1]},
 	} {
 		for i, b := range sysfsOf(tree).Bindings(c.ranks, c.cpu, parseList("0-255")) {
 			if got := b.CPUs.String() + "@" + b.Nodes.String(); got != want[i/2] {

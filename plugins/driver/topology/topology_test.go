@@ -14,9 +14,9 @@ const (
 	ibDir   = "sys/class/infiniband/"
 )
 
-// dgx returns a machine with two sockets and four PCIe switches. Each switch has two smaller ones, with a GPU and an
-// InfiniBand adapter each. Each socket also has an Ethernet adapter for storage.
-func dgx(t *testing.T) (tree topologytest.Tree, gpus []string) {
+// newDGXTree returns the sysfs tree of a machine with two sockets and four PCIe switches. Each switch has two smaller
+// switches, with a GPU and an InfiniBand adapter each. Each socket also has an Ethernet adapter for storage.
+func newDGXTree(t *testing.T) (tree topologytest.Tree, gpus []string) {
 	tree = topologytest.New(t, "0-15,32-47", "16-31,48-63")
 	for i := range 8 {
 		below := fmt.Sprintf("pci0000:%d0/0000:%[1]d0:01.0/0000:%[1]d1:00.0/0000:%[1]d2:0%d.0/0000:a%d:00.0", i/2, i%2, i)
@@ -29,8 +29,9 @@ func dgx(t *testing.T) (tree topologytest.Tree, gpus []string) {
 	return tree, gpus
 }
 
-// flatVM returns a machine with all devices on one bus: a GPU and an adapter for each of the NUMA nodes.
-func flatVM(t *testing.T, linkLayer string, nodes ...int) (tree topologytest.Tree, gpus []string) {
+// newFlatVMTree returns the sysfs tree of a machine with all devices on one bus: a GPU and an adapter for each of the
+// given NUMA nodes.
+func newFlatVMTree(t *testing.T, linkLayer string, nodes ...int) (tree topologytest.Tree, gpus []string) {
 	tree = topologytest.New(t, "0-31", "32-63")
 	for i, node := range nodes {
 		gpus = append(gpus, tree.PCI(fmt.Sprintf("pci0000:00/0000:00:1%d.0", i), node))
@@ -71,7 +72,7 @@ func TestSysfs_Bindings(t *testing.T) {
 		"malformed node":          {file: "sys/bus/pci/devices/0000:c4:00.0/numa_node", content: "\x00", want: first + " @"},
 		"missing node":            {file: "sys/bus/pci/devices/0000:c4:00.0/numa_node", content: "7", want: first + " @"},
 	} {
-		tree, gpus := dgx(t)
+		tree, gpus := newDGXTree(t)
 		c.cpu.Cgroup = tree.Root + "/cgroup"
 		if c.file != "" {
 			tree.Write(c.file, c.content)
@@ -111,20 +112,20 @@ func TestAdapters_DGX(t *testing.T) {
 		files         map[string]string
 		nearest, nccl string // the ports of GPU 3
 	}{
-		"healthy":              {nil, "mlx5_3:1", pair},
-		"port down":            {map[string]string{"mlx5_3/ports/1/state": "1: DOWN"}, "mlx5_2:1", "mlx5_2:1"},
-		"switch without ports": {map[string]string{"mlx5_3/ports/1/state": "2: INIT", "mlx5_2/ports/1/state": ""}, others, others},
-		"faster port afar":     {map[string]string{"mlx5_11/ports/1/rate": "800 Gb/sec"}, "mlx5_3:1", ""},
-		"mixed link layers":    {map[string]string{"mlx5_2/ports/1/link_layer": "Ethernet"}, "mlx5_3:1", ""},
-		"malformed rate":       {map[string]string{"mlx5_3/ports/1/rate": "NaN"}, "mlx5_3:1", "mlx5_2:1"},
-		"malformed port":       {map[string]string{"mlx5_3/ports/x/state": "4: ACTIVE"}, "mlx5_3:1", pair},
-		"software adapter":     {map[string]string{"rxe0/ports/1/state": "4: ACTIVE"}, "mlx5_3:1", pair},
+		"healthy":                {nil, "mlx5_3:1", pair},
+		"port down":              {map[string]string{"mlx5_3/ports/1/state": "1: DOWN"}, "mlx5_2:1", "mlx5_2:1"},
+		"switch without ports":   {map[string]string{"mlx5_3/ports/1/state": "2: INIT", "mlx5_2/ports/1/state": ""}, others, others},
+		"distant port is faster": {map[string]string{"mlx5_11/ports/1/rate": "800 Gb/sec"}, "mlx5_3:1", ""},
+		"mixed link layers":      {map[string]string{"mlx5_2/ports/1/link_layer": "Ethernet"}, "mlx5_3:1", ""},
+		"malformed rate":         {map[string]string{"mlx5_3/ports/1/rate": "NaN"}, "mlx5_3:1", "mlx5_2:1"},
+		"malformed port":         {map[string]string{"mlx5_3/ports/x/state": "4: ACTIVE"}, "mlx5_3:1", pair},
+		"software adapter":       {map[string]string{"rxe0/ports/1/state": "4: ACTIVE"}, "mlx5_3:1", pair},
 		"second port": {map[string]string{
 			"mlx5_3/ports/2/state": "4: ACTIVE", "mlx5_3/ports/2/rate": "400 Gb/sec", "mlx5_3/ports/2/link_layer": "InfiniBand",
 		}, "mlx5_3:1 mlx5_3:2", pair + " mlx5_3:2"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			tree, gpus := dgx(t)
+			tree, gpus := newDGXTree(t)
 			for file, content := range c.files {
 				tree.Write(ibDir+file, content)
 			}
@@ -134,36 +135,36 @@ func TestAdapters_DGX(t *testing.T) {
 }
 
 func TestAdapters_WholeNodeOmitsStorage(t *testing.T) {
-	tree, gpus := dgx(t)
+	tree, gpus := newDGXTree(t)
 	const all = "mlx5_0:1 mlx5_1:1 mlx5_2:1 mlx5_3:1 mlx5_4:1 mlx5_5:1 mlx5_6:1 mlx5_7:1"
 	checkAdapters(t, tree, gpus, all, all)
 }
 
 func TestAdapters_UnknownGPU(t *testing.T) {
-	tree, gpus := dgx(t)
+	tree, gpus := newDGXTree(t)
 	for _, id := range []string{"", "0000:99:00.0", "../devices/" + gpus[1]} {
 		checkAdapters(t, tree, []string{gpus[0], id}, "", "")
 	}
 }
 
 func TestAdapters_FlatVM(t *testing.T) {
-	tree, gpus := flatVM(t, "Ethernet", 0, 0, 1, 1)
+	tree, gpus := newFlatVMTree(t, "Ethernet", 0, 0, 1, 1)
 	checkAdapters(t, tree, gpus[2:3], "rdma2:1 rdma3:1", "rdma2:1 rdma3:1")
-	tree, gpus = flatVM(t, "InfiniBand", -1, -1)
+	tree, gpus = newFlatVMTree(t, "InfiniBand", -1, -1)
 	checkAdapters(t, tree, gpus[:1], "", "")
 }
 
 func TestAdapters_EFAIsNotPassedToNCCL(t *testing.T) {
-	tree, gpus := flatVM(t, "Unknown", 0, 1)
+	tree, gpus := newFlatVMTree(t, "Unknown", 0, 1)
 	checkAdapters(t, tree, gpus[1:], "rdma1:1", "")
 }
 
 func TestAdapters_MorePortsThanNCCLReads(t *testing.T) {
-	tree, gpus := flatVM(t, "Ethernet", 0)
+	tree, gpus := newFlatVMTree(t, "Ethernet", 0)
 	for i := range maxNCCLPorts {
 		tree.Adapter(fmt.Sprint("vf", i), fmt.Sprintf("pci0000:00/0000:01:%02x.0", i), 0, "Ethernet", 100)
 	}
 	if got := sysfsOf(tree).Adapters().ForNCCL(gpus); got != nil {
-		t.Errorf("got %v", got)
+		t.Errorf("ForNCCL = %v, want nil", got)
 	}
 }

@@ -28,7 +28,7 @@ import (
 
 const finishingID = gang.ID("train-00000000")
 
-// finishingGang has members of one rank each, on a real blob store.
+// finishingGang is a test gang that stores a final checkpoint in a real blob store. Each member has one rank.
 type finishingGang struct {
 	t        *testing.T
 	storeDir string
@@ -100,7 +100,7 @@ func (g *finishingGang) upload(step int) (commit func()) {
 	}
 }
 
-// storeParts returns the members that have stored a part of the final checkpoint.
+// storeParts stores each member's part of the final checkpoint, and returns the members that had a part.
 func (g *finishingGang) storeParts() (members []int) {
 	for member, u := range g.members {
 		g.must(u.ReturnHome())
@@ -119,8 +119,8 @@ func (g *finishingGang) storeParts() (members []int) {
 	return members
 }
 
-// wantFinal ends the gang as the leader does, and compares what a download gets.
-func (g *finishingGang) wantFinal(members []int, want map[string]string) {
+// requireFinal commits the final checkpoint as the leader does, and checks the files that a download returns.
+func (g *finishingGang) requireFinal(members []int, want map[string]string) {
 	g.t.Helper()
 	ctx := g.t.Context()
 	final, err := checkpoint.CommitFinal(ctx, g.store, finishingID, gang.FinalCheckpoint{Attempt: 1}, members)
@@ -146,8 +146,8 @@ func (g *finishingGang) wantFinal(members []int, want map[string]string) {
 	}
 }
 
-// contents counts the stored contents of files.
-func (g *finishingGang) contents() (count int) {
+// countContents returns the number of file contents in the blob store.
+func (g *finishingGang) countContents() (count int) {
 	keys, err := g.store.Keys(g.t.Context(), "checkpoints/")
 	g.must(err)
 	for _, key := range keys {
@@ -162,7 +162,7 @@ func TestStoreFinal_NeedsNoEarlierSaveOrMarker(t *testing.T) {
 	g := newFinishingGang(t, 3, gang.CheckpointOptions{Marker: "done"})
 	g.run(0, "echo a >model")
 	g.run(2, "mkdir shards; echo b >shards/2")
-	g.wantFinal(g.storeParts(), map[string]string{"model": "a", "shards/2": "b"})
+	g.requireFinal(g.storeParts(), map[string]string{"model": "a", "shards/2": "b"})
 
 	m, err := checkpoint.Load(t.Context(), g.store, checkpoint.FinalPoint(finishingID, 1).Key())
 	g.must(err)
@@ -185,11 +185,11 @@ func TestStoreFinal_UploadsOnlyNewContents(t *testing.T) {
 	g.upload(1)()
 	g.run(0, "mv last model; cp kept copy; rm deleted; echo d >new")
 	members := g.storeParts()
-	if n := g.contents(); n != 4 {
+	if n := g.countContents(); n != 4 {
 		t.Errorf("the store has %d contents, want a, b, c and d once each", n)
 	}
-	g.wantFinal(members, map[string]string{"kept": "a", "copy": "a", "model": "b", "new": "d"})
-	if n := g.contents(); n != 3 {
+	g.requireFinal(members, map[string]string{"kept": "a", "copy": "a", "model": "b", "new": "d"})
+	if n := g.countContents(); n != 3 {
 		t.Errorf("%d contents remain, want those of the final checkpoint", n)
 	}
 }
@@ -202,8 +202,8 @@ func TestStoreFinal_KeepsSupersededFilesDespiteALateCommit(t *testing.T) {
 	commit := g.upload(2)
 	g.run(1, "echo c >step-3")
 	members := g.storeParts()
-	commit() // member 0 is still running, and prunes what step 2 lacks
-	g.wantFinal(members, map[string]string{"step-1": "a", "step-2": "b", "step-3": "c"})
+	commit() // member 0 is still running, and its commit prunes the files that are not in step 2
+	g.requireFinal(members, map[string]string{"step-1": "a", "step-2": "b", "step-3": "c"})
 }
 
 func TestStoreFinal_MergesDeletionsOfOtherMembers(t *testing.T) {
@@ -215,7 +215,7 @@ func TestStoreFinal_MergesDeletionsOfOtherMembers(t *testing.T) {
 	_, err := g.members[0].dirs.Load().node.Dirs[0].Scan(time.Now().Add(time.Hour))
 	g.must(err)
 	g.run(0, "rm -r old")
-	g.wantFinal(g.storeParts(), map[string]string{"model": "c"})
+	g.requireFinal(g.storeParts(), map[string]string{"model": "c"})
 }
 
 func TestStoreFinal_ReportsWhatItCannotKeep(t *testing.T) {
@@ -251,7 +251,7 @@ func TestStoreFinal_UncommittedPartOutlastsLaterAttempts(t *testing.T) {
 		}
 	}
 	g.must(checkpoint.Drop(ctx, g.store, finishingID))
-	if n := g.contents(); n != 0 {
-		t.Errorf("%d contents outlast the gang", n)
+	if n := g.countContents(); n != 0 {
+		t.Errorf("%d contents remain after Drop, want 0", n)
 	}
 }

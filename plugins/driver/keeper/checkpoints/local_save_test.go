@@ -30,7 +30,8 @@ import (
 
 var savedPoint = checkpoint.Point{Gang: "train-00000000", Attempt: 1, Step: 1}
 
-// preemptedGang has members of one rank each. Each member has a separate node, whose uploads the test performs.
+// preemptedGang is a test gang whose members have one rank each. Each member has a separate node, whose uploads the
+// test performs.
 type preemptedGang struct {
 	*testing.T
 	storeDir string
@@ -109,8 +110,8 @@ func (g *preemptedGang) run(m *testMember, script string) {
 	g.must(program.Run())
 }
 
-// preempt runs a member's first attempt. The program runs the script save, and after the save the script afterwards,
-// until it is stopped.
+// preempt runs a member's first attempt. The program runs the script save, the keeper saves locally, and the program
+// then runs the script afterwards before it is stopped.
 func (g *preemptedGang) preempt(member int, save, afterwards string) {
 	g.Helper()
 	m := g.mustStart(member, 1)
@@ -122,7 +123,7 @@ func (g *preemptedGang) preempt(member int, save, afterwards string) {
 	g.must(c.upload(g.Context(), make([]*linkpb.Shard, 1)))
 	g.run(m, afterwards)
 	g.stop(m)
-	set := g.save(member)
+	set := g.localSave(member)
 	g.must(set.Save.Plan.PutPlan(g.Context(), g.store, savedPoint, member))
 }
 
@@ -133,12 +134,12 @@ func (g *preemptedGang) stop(m *testMember) {
 	g.must(err)
 }
 
-// save returns the local save in a node's spool.
-func (g *preemptedGang) save(member int) *localsave.Set {
+// localSave returns the local save in the spool of a member's node.
+func (g *preemptedGang) localSave(member int) *localsave.Set {
 	g.Helper()
 	dirs, _ := filepath.Glob(filepath.Join(spool.Dir(filepath.Join(g.nodes[member], "state")), "*.saved"))
 	if len(dirs) != 1 {
-		g.Fatalf("the spool has the saves %q", dirs)
+		g.Fatalf("the spool has the saves %q, want exactly one", dirs)
 	}
 	set, err := localsave.Open(dirs[0])
 	g.must(err)
@@ -166,8 +167,8 @@ func (g *preemptedGang) drain() error {
 	return err
 }
 
-// want compares a directory's files, which are given as NAME=CONTENT.
-func (g *preemptedGang) want(m *testMember, files string) {
+// requireFiles checks the files in a member's checkpoint directory. files lists them as NAME=CONTENT, separated by spaces.
+func (g *preemptedGang) requireFiles(m *testMember, files string) {
 	g.Helper()
 	want, got := make(map[string]string), make(map[string]string)
 	for file := range strings.FieldsSeq(files) {
@@ -186,10 +187,10 @@ func (g *preemptedGang) want(m *testMember, files string) {
 	}
 }
 
-func (g *preemptedGang) wantResumable(want bool) {
+func (g *preemptedGang) requireResumable(want bool) {
 	g.Helper()
-	if got, err := g.save(0).Save.IsResumable(g.Context(), g.store); got != want || err != nil {
-		g.Errorf("resumable before the upload: %t, %v", got, err)
+	if got, err := g.localSave(0).Save.IsResumable(g.Context(), g.store); got != want || err != nil {
+		g.Errorf("IsResumable before the upload = %t, %v; want the opposite and no error", got, err)
 	}
 }
 
@@ -212,11 +213,11 @@ func TestLocalSave_ExcludesLaterWrites(t *testing.T) {
 			const files = "model=1 optimizer=1 train.log=a latest=1"
 			g := newPreemptedGang(t, 1, gang.LayoutMerged)
 			g.preempt(0, save, afterwards)
-			g.wantResumable(true)
-			g.want(g.mustStart(0, 2), files)
+			g.requireResumable(true)
+			g.requireFiles(g.mustStart(0, 2), files)
 			g.must(g.drain())
 			g.moveToNewNodes()
-			g.want(g.mustStart(0, 3), files)
+			g.requireFiles(g.mustStart(0, 3), files)
 		})
 	}
 }
@@ -228,25 +229,25 @@ func TestLocalSave_IsResumableUnlessAMemberNeedsTheFilesOfAnother(t *testing.T) 
 		resumable  bool
 		secondGets string
 	}{
-		"independent shards": {gang.LayoutPerRank, [2]string{"printf 0 >state", "printf 1 >state"}, true, "state=1"},
-		"counterparts":       {gang.LayoutAuto, [2]string{"printf 0 >rng-0", "printf 1 >rng-1"}, true, "rng-1=1"},
-		"merged shards":      {gang.LayoutMerged, [2]string{"printf 0 >shard-0", "printf 1 >shard-1"}, false, "shard-0=0 shard-1=1"},
-		"only rank 0 saves":  {gang.LayoutMerged, [2]string{"printf 0 >model", "true"}, false, "model=0"},
+		"independent shards":           {gang.LayoutPerRank, [2]string{"printf 0 >state", "printf 1 >state"}, true, "state=1"},
+		"each rank saves its own file": {gang.LayoutAuto, [2]string{"printf 0 >rng-0", "printf 1 >rng-1"}, true, "rng-1=1"},
+		"merged shards":                {gang.LayoutMerged, [2]string{"printf 0 >shard-0", "printf 1 >shard-1"}, false, "shard-0=0 shard-1=1"},
+		"only rank 0 saves":            {gang.LayoutMerged, [2]string{"printf 0 >model", "true"}, false, "model=0"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			g := newPreemptedGang(t, 2, c.layout)
 			for member, save := range c.saves {
 				g.preempt(member, save, "true")
 			}
-			g.wantResumable(c.resumable)
+			g.requireResumable(c.resumable)
 			if m, err := g.start(1, 2); c.resumable {
 				g.must(err)
-				g.want(m, c.secondGets)
+				g.requireFiles(m, c.secondGets)
 			} else if !errors.Is(err, checkpoint.ErrUnusable) {
-				t.Errorf("a restore before the upload: %v", err)
+				t.Errorf("restore before the upload: got %v, want ErrUnusable", err)
 			}
 			g.must(g.drain())
-			g.want(g.mustStart(1, 3), c.secondGets)
+			g.requireFiles(g.mustStart(1, 3), c.secondGets)
 		})
 	}
 }
@@ -254,14 +255,14 @@ func TestLocalSave_IsResumableUnlessAMemberNeedsTheFilesOfAnother(t *testing.T) 
 func TestLocalSave_ExcludesWritesOfTheResumedProgram(t *testing.T) {
 	g := newPreemptedGang(t, 1, gang.LayoutMerged)
 	g.preempt(0, "printf 1 >model; printf a >train.log", "true")
-	guard := localsave.GuardSave(g.save(0).Dir)
+	guard := localsave.GuardSave(g.localSave(0).Dir)
 	resumed := g.mustStart(0, 2)
 	g.run(resumed, "printf 2 >model; printf b >>train.log")
 	guard.Close()
-	g.want(resumed, "model=2 train.log=ab")
+	g.requireFiles(resumed, "model=2 train.log=ab")
 	g.must(g.drain())
 	g.moveToNewNodes()
-	g.want(g.mustStart(0, 3), "model=1 train.log=a")
+	g.requireFiles(g.mustStart(0, 3), "model=1 train.log=a")
 }
 
 func TestRestore_GivesAFileToOnlyOneOfTheGangsThatResumeFromIt(t *testing.T) {
@@ -275,7 +276,7 @@ func TestRestore_GivesAFileToOnlyOneOfTheGangsThatResumeFromIt(t *testing.T) {
 	}
 	starts.Wait()
 	for _, m := range members {
-		g.want(m, "model=1")
+		g.requireFiles(m, "model=1")
 		g.run(m, "printf 2 >model")
 	}
 }
@@ -285,7 +286,7 @@ func TestLocalSave_IsLostAsAWholeIfItIsOverwrittenWithoutAGuard(t *testing.T) {
 	g.preempt(0, "printf 1 >model; printf 1 >optimizer; touch -d @1 model", "true")
 	g.run(g.mustStart(0, 2), "printf 2 >model")
 	if err := g.drain(); !errors.Is(err, checkpoint.ErrLost) {
-		t.Errorf("the commit returned %v", err)
+		t.Errorf("the commit returned %v, want ErrLost", err)
 	}
 }
 
@@ -302,7 +303,7 @@ func TestRestore_DownloadsOnlyWhatTheNodeLacks(t *testing.T) {
 	objects, _ := filepath.Glob(filepath.Join(g.storeDir, "checkpoints/*/files/*", hashOf1+".state"))
 	g.must(os.Remove(objects[0]))
 	m := g.mustStart(0, 3)
-	g.want(m, "kept=1 twin=1 changed=2")
+	g.requireFiles(m, "kept=1 twin=1 changed=2")
 	g.run(m, "printf 4 >twin")
-	g.want(m, "kept=1 twin=4 changed=2")
+	g.requireFiles(m, "kept=1 twin=4 changed=2")
 }

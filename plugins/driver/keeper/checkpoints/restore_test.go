@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-func TestMemberGetsItsOwnVersionUnlessTheGangChoseALayout(t *testing.T) {
+func TestNewMember_PrefersOwnFilesUnlessALayoutIsSet(t *testing.T) {
 	for name, c := range map[string]struct {
 		overrides, options string
 		own, independent   bool

@@ -93,11 +93,11 @@ func TestRootSquash_WorksInTheUsersOwnDirectory(t *testing.T) {
 		if !strings.HasPrefix(path, checkpointMount) {
 			t.Errorf("the directory is not mounted: %s", path)
 		}
-		reached, err := spawner.Prepare(process.Command{
+		prepared, err := spawner.Prepare(process.Command{
 			Path: "/bin/sh", Argv: []string{"sh", "-c", "cd " + path + " && " + script + " && exec sleep 600"}, Dir: "/", Credential: testUser,
 		})
 		check(t, err)
-		rank, err := reached.Start(nil, nil)
+		rank, err := prepared.Start(nil, nil)
 		check(t, err)
 		for dirs.fileChanges.Load()+dirs.logChanges.Load() == 0 && !rank.Exited() { // until the background scan sees the write
 			time.Sleep(time.Millisecond)
@@ -129,7 +129,7 @@ func TestRootSquash_FailsOnceInAnotherUsersDirectory(t *testing.T) {
 			run := &linkpb.Run{Gang: "sea-1", Attempt: 1, World: 1}
 			_, err := sharedUploader(dir, nil).OpenDirs(t.Context(), task, run, Restored{})
 			if !errors.Is(err, machine.ErrInput) { // ErrInput is not retried
-				t.Fatalf("got %v", err)
+				t.Fatalf("got %v, want ErrInput", err)
 			}
 			for _, want := range []string{dir, "with root_squash", "no_root_squash", "UID 54321"} {
 				if !strings.Contains(err.Error(), want) {

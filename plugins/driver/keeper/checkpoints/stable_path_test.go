@@ -17,7 +17,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/savedir"
 )
 
-// rootlessMachine has nodes that cannot mount, like those of `gangd dev` without root.
+// rootlessMachine is a test machine whose nodes cannot mount, like those of `gangd dev` without root.
 type rootlessMachine struct {
 	t     *testing.T
 	paths string
@@ -63,7 +63,7 @@ func (m rootlessMachine) start(run *linkpb.Run, from Restored) (*Dirs, string) {
 	return dirs, path
 }
 
-// checkLocated fails unless parent leads to the file that start wrote.
+// checkLocated fails the test unless the directory that member.parent returns holds the file that start wrote.
 func (m rootlessMachine) checkLocated(dirs *Dirs) {
 	m.t.Helper()
 	base, name := dirs.member.parent(dirs.member.First)
@@ -95,7 +95,7 @@ func TestNamedPath_SameOnAnotherNodeOfTheMachine(t *testing.T) {
 		dirs.close()
 	}
 	if left, _ := os.ReadDir(m.paths); len(left) > 0 {
-		t.Errorf("left behind: %v", left)
+		t.Errorf("paths remain after all directories were closed: %v", left)
 	}
 }
 

@@ -55,7 +55,7 @@ func TestDevicesOf_ListsAllowedDevices(t *testing.T) {
 	}
 	got = got[len(defaultDevices):]
 	if !slices.Equal(got, want) {
-		t.Errorf("beside the usual\ngot  %v\nwant %v", got, want)
+		t.Errorf("devices besides the default ones:\ngot  %v\nwant %v", got, want)
 	}
 }
 
@@ -70,12 +70,12 @@ func TestDevicesOf_UnknownDevices(t *testing.T) {
 	}
 }
 
-func TestViewOf_FurtherGPUs(t *testing.T) {
+func TestViewOf_IsUnknownWithAdditionalGPUs(t *testing.T) {
 	own := append([]cgroup.Device{{Major: devfiles.NVIDIAMajor, Minor: 3}, {Major: devfiles.NVIDIAMajor, Minor: 3}}, defaultDevices...)
 	if got := viewOf(own, 1); got != launch.ViewLane {
-		t.Errorf("with the lane's GPU: got %v", got)
+		t.Errorf("with the lane's GPU: got %v, want ViewLane", got)
 	}
 	if got := viewOf(append(own, cgroup.Device{Major: devfiles.NVIDIAMajor, Minor: 0}), 1); got != launch.ViewUnknown {
-		t.Errorf("with another GPU: got %v", got)
+		t.Errorf("with another GPU: got %v, want ViewUnknown", got)
 	}
 }

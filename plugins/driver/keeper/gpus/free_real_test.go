@@ -32,7 +32,7 @@ func TestAwaitFree_BlamesTheNodeForAStall(t *testing.T) {
 		defer cancel()
 		open := Opener(lane.Node{NVML: gpu.NVMLReal}, hclog.NewNullLogger())
 		if err := awaitFree(ctx, open, []lane.GPU{{UUID: nvmltest.UUID(0)}}); !errors.Is(err, machine.ErrGPUsNotFree) {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v, want ErrGPUsNotFree", err)
 		}
 	})
 }

@@ -27,20 +27,20 @@ func (f usageFunc) open() (NVML, error) { return f, nil }
 
 var errLost = errors.New("GPU is lost")
 
-func TestHoldersOf_NamesTheProcesses(t *testing.T) {
+func TestDescribeHolders_NamesTheProcesses(t *testing.T) {
 	for _, c := range []struct {
-		of4  gpu.Usage
-		err  error
-		want string
+		gpu4Usage gpu.Usage
+		err       error
+		want      string
 	}{
-		{of4: gpu.Usage{UsedMiB: 600}, want: ""},
-		{of4: gpu.Usage{Processes: []gpu.Process{{PID: 42, MemoryMiB: 7}}}, want: "process 42 uses GPU 4 (b) with 7 MiB"},
-		{of4: gpu.Usage{UsedMiB: 9000}, want: "9000 MiB of GPU 4 (b) are in use, but NVML reports no process"},
+		{gpu4Usage: gpu.Usage{UsedMiB: 600}, want: ""},
+		{gpu4Usage: gpu.Usage{Processes: []gpu.Process{{PID: 42, MemoryMiB: 7}}}, want: "process 42 uses GPU 4 (b) with 7 MiB"},
+		{gpu4Usage: gpu.Usage{UsedMiB: 9000}, want: "9000 MiB of GPU 4 (b) are in use, but NVML reports no process"},
 		{err: errLost, want: "failed to query GPU 4 (b): GPU is lost"},
 	} {
 		usage := usageFunc(func(uuid string) (gpu.Usage, error) {
 			if uuid == "b" {
-				return c.of4, c.err
+				return c.gpu4Usage, c.err
 			}
 			return gpu.Usage{}, nil
 		})
@@ -50,36 +50,36 @@ func TestHoldersOf_NamesTheProcesses(t *testing.T) {
 	}
 }
 
-// NVML fails temporarily or permanently.
+// A GPU does not count as free while NVML fails, whether the failure is temporary or permanent.
 func TestAwaitFree_FailedQueryIsNotFree(t *testing.T) {
 	for name, c := range map[string]struct {
-		answers time.Duration // when NVML starts to respond
-		opens   time.Duration // when NVML can be opened
-		want    string        // text of the expected error
+		respondsAfter time.Duration // when NVML starts to respond
+		opensAfter    time.Duration // when NVML can be opened
+		want          string        // text of the expected error
 	}{
-		"answers soon":     {answers: 2 * time.Second},
-		"opens soon":       {opens: 2 * time.Second},
-		"never answers":    {answers: time.Hour, want: "10s: failed to query GPU 3 (a): GPU is lost; failed to query GPU 4"},
-		"cannot be opened": {opens: time.Hour, want: "10s: NVML process query failed: no driver"},
+		"NVML responds after a delay": {respondsAfter: 2 * time.Second},
+		"NVML opens after a delay":    {opensAfter: 2 * time.Second},
+		"NVML never responds":         {respondsAfter: time.Hour, want: "10s: failed to query GPU 3 (a): GPU is lost; failed to query GPU 4"},
+		"NVML cannot be opened":       {opensAfter: time.Hour, want: "10s: NVML process query failed: no driver"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				began := time.Now()
 				usage := usageFunc(func(string) (gpu.Usage, error) {
-					if time.Since(began) < c.answers {
+					if time.Since(began) < c.respondsAfter {
 						return gpu.Usage{}, errLost
 					}
 					return gpu.Usage{}, nil
 				})
 				err := awaitFree(t.Context(), func() (NVML, error) {
-					if time.Since(began) < c.opens {
+					if time.Since(began) < c.opensAfter {
 						return nil, errors.New("no driver")
 					}
 					return usage, nil
 				}, twoGPUs)
 				if c.want == "" {
 					if took := time.Since(began); err != nil || took < 2*time.Second || took > 3*time.Second {
-						t.Errorf("free after %v, %v; want as soon as NVML says so", took, err)
+						t.Errorf("awaitFree returned after %v with %v, want success as soon as NVML responds", took, err)
 					}
 				} else if err == nil || !strings.Contains(err.Error(), c.want) {
 					t.Errorf("got %v, want %q", err, c.want)
@@ -96,7 +96,7 @@ func TestAwaitFree_AbandonsHungNVML(t *testing.T) {
 		usage := usageFunc(func(string) (gpu.Usage, error) { <-unstuck; return gpu.Usage{}, nil })
 		err := awaitFree(t.Context(), usage.open, twoGPUs)
 		if err == nil || !strings.Contains(err.Error(), "NVML is not responding") {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v, want an error that NVML is not responding", err)
 		}
 		close(unstuck)
 	})
@@ -109,7 +109,7 @@ func TestOpener_CachesNVML(t *testing.T) {
 		t.Fatal(err)
 	}
 	if again, err := open(); err != nil || again != first {
-		t.Errorf("opened %v, then %v, %v", first, again, err)
+		t.Errorf("opened %v, then %v, %v; want the same library twice", first, again, err)
 	}
 }
 
@@ -120,6 +120,6 @@ func TestAwaitFree_FailsWithoutNVML(t *testing.T) {
 		t.Skip("this machine has an NVIDIA driver")
 	}
 	if got := describeHolders(open, twoGPUs); !strings.Contains(got, "NVML process query failed: opening NVML: ") {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want an error about opening NVML", got)
 	}
 }

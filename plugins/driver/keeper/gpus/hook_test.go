@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-func TestLimitWarnings(t *testing.T) {
+func TestLimitWarnings_NameLowLimits(t *testing.T) {
 	for _, c := range []struct {
 		sharedMiB, lockedBytes uint64
 		want                   string
@@ -34,6 +34,6 @@ func TestHook_WarnsOfReplacedEnv(t *testing.T) {
 	h := Hook{Warn: func(message string) { warnings = append(warnings, message) }}
 	h.warnOfReplacedEnv(&launch.LaneDraft{Lane: c, Program: launch.TemplateProgram(c), CgroupView: launch.ViewLane})
 	if len(warnings) != 1 || !strings.Contains(warnings[0], "ignoring CUDA_VISIBLE_DEVICES=4,5") {
-		t.Errorf("got %q", warnings)
+		t.Errorf("got warnings %q, want one about CUDA_VISIBLE_DEVICES", warnings)
 	}
 }

@@ -42,7 +42,7 @@ func resumingLane(t *testing.T, savedRanks int) (testLane, *linkpb.Run) {
 	return newTestLane(t), run
 }
 
-func TestLaneDownloadsOnlyNeededShards(t *testing.T) {
+func TestDownloads_FetchOnlyNeededShards(t *testing.T) {
 	for _, c := range []struct {
 		declared   runner.ShardSelection
 		savedRanks int
@@ -55,37 +55,37 @@ func TestLaneDownloadsOnlyNeededShards(t *testing.T) {
 		{runner.AnyShard, 4, "2"},
 		{runner.AnyShard, 1, "0"},
 	} {
-		r, run := resumingLane(t, c.savedRanks)
+		l, run := resumingLane(t, c.savedRanks)
 		var got []byte
-		for _, shard := range r.order(t, machine.Dispatch{Run: run, Shards: c.declared}).Resume.Shards {
+		for _, shard := range l.order(t, machine.Dispatch{Run: run, Shards: c.declared}).Resume.Shards {
 			content, err := shard.Read()
 			if err != nil {
 				t.Fatal(err)
 			}
 			got = append(got, content...)
 		}
-		if string(got) != c.want || r.downloads.Bytes() != int64(len(c.want)) {
-			t.Errorf("%+v: got shards %s, downloaded %d bytes", c, got, r.downloads.Bytes())
+		if string(got) != c.want || l.downloads.Bytes() != int64(len(c.want)) {
+			t.Errorf("%+v: got shards %s, downloaded %d bytes", c, got, l.downloads.Bytes())
 		}
 	}
 }
 
-func TestPrefetchIsReusedAndDiscarded(t *testing.T) {
-	r, run := resumingLane(t, 4)
-	r.downloads.Prefetch(t.Context(), machine.Prefetch{Run: run}, r.Latest().Task())
-	shard := r.order(t, machine.Dispatch{Run: run}).Resume.Shards[0]
-	if r.downloads.Bytes() != 4 {
-		t.Fatalf("downloaded %d bytes", r.downloads.Bytes())
+func TestPrefetch_IsReusedAndDiscarded(t *testing.T) {
+	l, run := resumingLane(t, 4)
+	l.downloads.Prefetch(t.Context(), machine.Prefetch{Run: run}, l.Latest().Task())
+	shard := l.order(t, machine.Dispatch{Run: run}).Resume.Shards[0]
+	if l.downloads.Bytes() != 4 {
+		t.Fatalf("downloaded %d bytes, want 4", l.downloads.Bytes())
 	}
-	r.order(t, machine.Dispatch{Run: &linkpb.Run{Gang: "other", Attempt: 1}})
+	l.order(t, machine.Dispatch{Run: &linkpb.Run{Gang: "other", Attempt: 1}})
 	if _, err := os.Stat(filepath.Dir(shard.Path)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the next gang can see the checkpoint: %v", err)
 	}
 }
 
-func TestCheckpointOfAnotherModelIsNotDownloaded(t *testing.T) {
-	r, run := resumingLane(t, 4)
-	if _, err := r.PrepareRun(t.Context(), machine.Dispatch{Run: run, Model: "other"}); !errors.Is(err, checkpoint.ErrUnusable) || r.downloads.Bytes() != 0 {
-		t.Errorf("downloaded %d bytes: %v", r.downloads.Bytes(), err)
+func TestDownloads_SkipACheckpointOfAnotherModel(t *testing.T) {
+	l, run := resumingLane(t, 4)
+	if _, err := l.PrepareRun(t.Context(), machine.Dispatch{Run: run, Model: "other"}); !errors.Is(err, checkpoint.ErrUnusable) || l.downloads.Bytes() != 0 {
+		t.Errorf("downloaded %d bytes with error %v, want no download and ErrUnusable", l.downloads.Bytes(), err)
 	}
 }

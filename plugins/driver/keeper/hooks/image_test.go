@@ -47,7 +47,7 @@ func TestImage_SIFSeesTheHostsTmpUnlessItRunsAsATenant(t *testing.T) {
 		err := Image{}.PrepareLane(t.Context(), machine.Prepare{}, &d)
 
 		if !errors.Is(err, syscall.ENOTDIR) {
-			t.Fatalf("got %v", err)
+			t.Fatalf("got %v, want ENOTDIR", err)
 		}
 		for _, dir := range []string{"/tmp", "/var/tmp"} {
 			if got := d.MountsAt(dir); got == runAsTenant {

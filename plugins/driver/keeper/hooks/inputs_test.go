@@ -21,7 +21,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-// testLane has two resident ranks, and the hooks that download.
+// testLane is a hook chain for a lane with two ranks. It has only the hooks that download checkpoints and inputs.
 type testLane struct {
 	*launch.Chain
 	downloads *Downloads
@@ -70,8 +70,8 @@ func runWithInput(t *testing.T) (run *linkpb.Run, blobs string) {
 
 func TestInputs_AreAvailableToTheRanks(t *testing.T) {
 	run, _ := runWithInput(t)
-	r := newTestLane(t)
-	path := r.order(t, machine.Dispatch{Run: run}).Inputs["image"]
+	l := newTestLane(t)
+	path := l.order(t, machine.Dispatch{Run: run}).Inputs["image"]
 	if content, err := os.ReadFile(path); err != nil || string(content) != "a red ball" {
 		t.Errorf("%q has %q, %v", path, content, err)
 	}
@@ -79,36 +79,36 @@ func TestInputs_AreAvailableToTheRanks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if owner := info.Sys().(*syscall.Stat_t).Uid; r.user != nil && int(owner) != r.user.UID || info.Mode().Perm() != 0o600 {
-		t.Errorf("it belongs to user %d with mode %v, and is for the runner alone", owner, info.Mode())
+	if owner := info.Sys().(*syscall.Stat_t).Uid; l.user != nil && int(owner) != l.user.UID || info.Mode().Perm() != 0o600 {
+		t.Errorf("the input has owner %d and mode %v, want the runner's user and 0600", owner, info.Mode())
 	}
-	r.CleanUpRun()
+	l.CleanUpRun()
 	if _, err := os.Stat(filepath.Dir(path)); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("it stays when the run is over: %v", err)
+		t.Errorf("the input directory remains after the run: %v", err)
 	}
 }
 
 // Errors that another attempt would also get are distinguished from transient errors.
 func TestInputs_ClassifiesErrors(t *testing.T) {
 	for name, c := range map[string]struct {
-		corrupt func(t *testing.T, run *linkpb.Run, blobs string) error
-		never   bool
+		corrupt   func(t *testing.T, run *linkpb.Run, blobs string) error
+		permanent bool
 	}{
-		"it is gone": {func(_ *testing.T, run *linkpb.Run, blobs string) error {
+		"input is missing": {func(_ *testing.T, run *linkpb.Run, blobs string) error {
 			return os.Remove(filepath.Join(blobs, run.Inputs["image"].Key))
 		}, true},
-		"it is another": {func(_ *testing.T, run *linkpb.Run, blobs string) error {
+		"input has other content": {func(_ *testing.T, run *linkpb.Run, blobs string) error {
 			return os.WriteFile(filepath.Join(blobs, run.Inputs["image"].Key), []byte("a red bell"), 0o600)
 		}, true},
-		"it is too large": {func(_ *testing.T, run *linkpb.Run, _ string) error {
+		"input is too large": {func(_ *testing.T, run *linkpb.Run, _ string) error {
 			run.Inputs["image"].Bytes = gang.MaxInputBytes + 1
 			return nil
 		}, true},
-		"its name leads elsewhere": {func(_ *testing.T, run *linkpb.Run, _ string) error {
+		"input name escapes the directory": {func(_ *testing.T, run *linkpb.Run, _ string) error {
 			run.Inputs["../image"] = run.Inputs["image"]
 			return nil
 		}, true},
-		"the store is away": {func(t *testing.T, run *linkpb.Run, _ string) error {
+		"store is unavailable": {func(t *testing.T, run *linkpb.Run, _ string) error {
 			file := filepath.Join(t.TempDir(), "file")
 			run.BlobUrl = "file://" + file + "/blobs"
 			return os.WriteFile(file, nil, 0o600)
@@ -120,8 +120,8 @@ func TestInputs_ClassifiesErrors(t *testing.T) {
 				t.Fatal(err)
 			}
 			_, err := newTestLane(t).PrepareRun(t.Context(), machine.Dispatch{Run: run})
-			if err == nil || errors.Is(err, machine.ErrInput) != c.never {
-				t.Errorf("%v; no attempt can succeed: want %v", err, c.never)
+			if err == nil || errors.Is(err, machine.ErrInput) != c.permanent {
+				t.Errorf("got %v, want an error with errors.Is(err, ErrInput) = %v", err, c.permanent)
 			}
 		})
 	}

@@ -27,6 +27,6 @@ func TestCreateJobspecFiles_WritesOnlyNewFilesInTheTaskDirectory(t *testing.T) {
 		}
 	}
 	if info, err := os.Stat(filepath.Join(task, "local/new/run.sh")); err != nil || info.Mode() != 0o750 {
-		t.Errorf("got %v, %v", info, err)
+		t.Errorf("stat of run.sh = %v, %v; want mode 0750", info, err)
 	}
 }

@@ -32,6 +32,6 @@ func TestReserveMasterPort_LanesShareTheRange(t *testing.T) {
 		t.Errorf("with no other port free, the lane got %d instead of its own %d", third, second)
 	}
 	if err := c.PrepareRun(t.Context(), d); !errors.Is(err, portrange.ErrExhausted) {
-		t.Errorf("a third lane: %v", err)
+		t.Errorf("a third lane got %v, want ErrExhausted", err)
 	}
 }

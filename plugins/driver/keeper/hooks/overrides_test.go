@@ -42,7 +42,7 @@ func TestOverrideProgram(t *testing.T) {
 	}
 }
 
-func TestKeeperRejectsForbiddenOverrides(t *testing.T) {
+func TestOverrides_RejectsForbiddenOverrides(t *testing.T) {
 	run := &linkpb.Run{Tenant: "a", Overrides: gang.Encode(gang.Overrides{Args: []string{}})}
 	open := &gang.OverridePolicy{Allow: []string{gang.OverrideArgs}}
 	user := &process.Credential{UID: 1, GID: 1}

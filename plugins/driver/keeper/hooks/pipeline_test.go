@@ -17,9 +17,9 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
-// dependantRun returns a run whose inputs are a file, an array of files, and a directory that two members wrote. It
+// dependentRun returns a run whose inputs are a file, an array of files, and a directory that two members wrote. It
 // also returns the path of the last member's archive.
-func dependantRun(t *testing.T) (*linkpb.Run, string) {
+func dependentRun(t *testing.T) (*linkpb.Run, string) {
 	dir := t.TempDir()
 	store, err := blob.Open(t.Context(), "file://"+dir)
 	if err != nil {
@@ -52,17 +52,17 @@ func dependantRun(t *testing.T) (*linkpb.Run, string) {
 	})}, filepath.Join(dir, last.Key)
 }
 
-func TestADependantFindsItsInputs(t *testing.T) {
-	run, _ := dependantRun(t)
-	r := newTestLane(t)
-	order := r.order(t, machine.Dispatch{Run: run})
+func TestInputs_IncludeOutputsOfDependencies(t *testing.T) {
+	run, _ := dependentRun(t)
+	l := newTestLane(t)
+	order := l.order(t, machine.Dispatch{Run: run})
 	env := order.Env
 	dir := env["GANGD_INPUT_DIR"]
 	for name, want := range map[string]string{"one": "video", "many/7": "video", "model/sub/shard": "first", "model/sub/shard.member-1": "second"} {
 		if got, err := os.ReadFile(filepath.Join(dir, name)); string(got) != want {
 			t.Fatalf("%s has %q, %v", name, got, err)
 		}
-		if info, _ := os.Stat(filepath.Join(dir, name)); r.user != nil && int(info.Sys().(*syscall.Stat_t).Uid) != r.user.UID {
+		if info, _ := os.Stat(filepath.Join(dir, name)); l.user != nil && int(info.Sys().(*syscall.Stat_t).Uid) != l.user.UID {
 			t.Errorf("%s does not belong to the runner", name)
 		}
 	}
@@ -70,24 +70,24 @@ func TestADependantFindsItsInputs(t *testing.T) {
 		t.Errorf("the order has the input %q and the environment %v", got, env)
 	}
 
-	maps.Copy(env, r.order(t, machine.Dispatch{Run: &linkpb.Run{}}).Env)
+	maps.Copy(env, l.order(t, machine.Dispatch{Run: &linkpb.Run{}}).Env)
 	if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) || env["GANGD_ARRAY_INDEX"] != "" {
-		t.Errorf("the lane's next gang finds %v, %v", env, err)
+		t.Errorf("the previous gang's inputs remain for the next gang: env %v, stat error %v", env, err)
 	}
 }
 
-func TestALostOutputIsBadInput(t *testing.T) {
+func TestInputs_LostOutputIsBadInput(t *testing.T) {
 	for name, corrupt := range map[string]func(string) error{
 		"missing":   os.Remove,
 		"truncated": func(path string) error { return os.Truncate(path, 512) },
 		"replaced":  func(path string) error { return os.WriteFile(path, bytes.Repeat([]byte("x"), 2560), 0o600) },
 	} {
-		run, archive := dependantRun(t)
+		run, archive := dependentRun(t)
 		if err := corrupt(archive); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := newTestLane(t).PrepareRun(t.Context(), machine.Dispatch{Run: run}); !errors.Is(err, machine.ErrInput) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrInput", name, err)
 		}
 	}
 }

@@ -15,22 +15,22 @@ func TestDeviceEnv_Numbering(t *testing.T) {
 		cgroup                     GPUView
 		want                       string
 	}{
-		"device cgroup":                {cgroup: ViewLane, want: "0,1"},
-		"no device cgroup":             {cgroup: ViewNode, want: "2,5"},
-		"cgroup allows further GPUs":   {cgroup: ViewUnknown, setting: "index", want: uuids},
-		"UUIDs requested":              {cgroup: ViewLane, setting: "uuid", want: uuids},
-		"image":                        {launcher: "/usr/bin/apptainer", cgroup: ViewLane, want: "0,1"},
-		"image without device cgroup":  {launcher: "/usr/bin/apptainer", cgroup: ViewNode, want: "2,5"},
-		"Apptainer selects the GPUs":   {launcher: "apptainer exec --nvccli", cgroup: ViewNode, want: uuids},
-		"Docker":                       {launcher: passed, cgroup: ViewLane, want: "0,1"},
-		"Docker without cgroup":        {launcher: "sudo " + passed, cgroup: ViewNode, want: "0,1"},
-		"Docker as the command":        {command: passed, cgroup: ViewNode, want: "0,1"},
-		"Docker with the image's GPUs": {launcher: docker, cgroup: ViewLane, want: uuids},
-		"Docker with --gpus":           {launcher: passed + " --gpus all", cgroup: ViewLane, want: uuids},
-		"Docker with all GPUs":         {launcher: passed + "=all", cgroup: ViewLane, want: uuids},
-		"privileged Docker":            {command: passed + " --privileged", cgroup: ViewLane, want: uuids},
-		"unknown launcher":             {launcher: "/opt/launch", cgroup: ViewLane, want: uuids},
-		"unknown launcher, indexes":    {launcher: "/opt/launch", setting: "index", cgroup: ViewNode, want: "0,1"},
+		"device cgroup":                 {cgroup: ViewLane, want: "0,1"},
+		"no device cgroup":              {cgroup: ViewNode, want: "2,5"},
+		"cgroup allows additional GPUs": {cgroup: ViewUnknown, setting: "index", want: uuids},
+		"UUIDs requested":               {cgroup: ViewLane, setting: "uuid", want: uuids},
+		"image":                         {launcher: "/usr/bin/apptainer", cgroup: ViewLane, want: "0,1"},
+		"image without device cgroup":   {launcher: "/usr/bin/apptainer", cgroup: ViewNode, want: "2,5"},
+		"Apptainer selects the GPUs":    {launcher: "apptainer exec --nvccli", cgroup: ViewNode, want: uuids},
+		"Docker":                        {launcher: passed, cgroup: ViewLane, want: "0,1"},
+		"Docker without cgroup":         {launcher: "sudo " + passed, cgroup: ViewNode, want: "0,1"},
+		"Docker as the command":         {command: passed, cgroup: ViewNode, want: "0,1"},
+		"Docker with the image's GPUs":  {launcher: docker, cgroup: ViewLane, want: uuids},
+		"Docker with --gpus":            {launcher: passed + " --gpus all", cgroup: ViewLane, want: uuids},
+		"Docker with all GPUs":          {launcher: passed + "=all", cgroup: ViewLane, want: uuids},
+		"privileged Docker":             {command: passed + " --privileged", cgroup: ViewLane, want: uuids},
+		"unknown launcher":              {launcher: "/opt/launch", cgroup: ViewLane, want: uuids},
+		"unknown launcher, indexes":     {launcher: "/opt/launch", setting: "index", cgroup: ViewNode, want: "0,1"},
 	} {
 		argv := strings.Fields(c.launcher + " " + c.command + " python")
 		d := &LaneDraft{CgroupView: c.cgroup, Lane: lane.Config{

@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
-func TestStoppedRanksMayFinishALongStep(t *testing.T) {
+func TestAbort_WaitsForALongStep(t *testing.T) {
 	lease := orderOf(5, &linkpb.Lease{LeaseMillis: 3_600_000})
 	for name, c := range map[string]struct {
 		millis float64

@@ -35,11 +35,11 @@ func TestClip(t *testing.T) {
 
 // anyBytes generates the arbitrary bytes that a rank may write, or that a path may contain.
 var anyBytes = rapid.Custom(func(t *rapid.T) string {
-	word := rapid.OneOf(
+	token := rapid.OneOf(
 		rapid.Map(rapid.SliceOfN(rapid.Byte(), 0, 30), func(b []byte) string { return string(b) }),
 		rapid.StringN(0, 30, -1),
 	).Draw(t, "bytes")
-	return word + strings.Repeat(rapid.SampledFrom([]string{"", "x", "\u00e4", "\U0001f30a", "\xf0\x9f"}).Draw(t, "filling"),
+	return token + strings.Repeat(rapid.SampledFrom([]string{"", "x", "\u00e4", "\U0001f30a", "\xf0\x9f"}).Draw(t, "filling"),
 		rapid.SampledFrom([]int{1, 90, 1500, 5000}).Draw(t, "times"))
 })
 
@@ -74,7 +74,7 @@ func anyEvent(t *rapid.T) Event {
 }
 
 // Every report can be marshaled, whatever bytes come from runners and the node.
-func TestEveryReportMarshals(t *testing.T) {
+func TestReports_AlwaysMarshal(t *testing.T) {
 	begin := [][]Event{
 		{admit},
 		{admit, Prepared{}, readyA, readyB},
@@ -92,27 +92,27 @@ func TestEveryReportMarshals(t *testing.T) {
 			for _, a := range m.Apply(t0, e) {
 				switch a := a.(type) {
 				case Report:
-					marshals(t, e, a.KeeperReport)
+					requireMarshals(t, e, a.KeeperReport)
 				case EmitTaskEvent:
-					readable(t, e, a.Message)
+					requireValidText(t, e, a.Message)
 				case Finish:
-					readable(t, e, a.Exit.Message)
+					requireValidText(t, e, a.Exit.Message)
 				}
 			}
 			for _, again := range m.Replay() {
-				marshals(t, e, again)
+				requireMarshals(t, e, again)
 			}
 		}
 	})
 }
 
-func marshals(t *rapid.T, e Event, r *linkpb.KeeperReport) {
+func requireMarshals(t *rapid.T, e Event, r *linkpb.KeeperReport) {
 	if wire, err := proto.Marshal(r); err != nil || len(wire) > 3*MaxMessageBytes {
 		t.Fatalf("after %T: a report of %d bytes, %v", e, len(wire), err)
 	}
 }
 
-func readable(t *rapid.T, e Event, text string) {
+func requireValidText(t *rapid.T, e Event, text string) {
 	if !utf8.ValidString(text) || len(text) > MaxMessageBytes {
 		t.Fatalf("after %T: %d bytes, UTF-8: %v", e, len(text), utf8.ValidString(text))
 	}

@@ -20,12 +20,12 @@ var (
 	badInput    = Dispatched{Attempt: sea1, Err: ErrInput}
 )
 
-func failed(local int, class string) Event {
+func rankFailure(local int, class string) Event {
 	return RankMessage{local, runner.Failure{Attempt: sea1, Error: runner.Error{Class: class}}}
 }
 
-// orderedLane returns a machine that is dispatching sea-1.
-func orderedLane(t *testing.T, protocol string, order *linkpb.Run) *Machine {
+// dispatchingMachine returns a machine that has received the order to run, and is dispatching it.
+func dispatchingMachine(t *testing.T, protocol string, order *linkpb.Run) *Machine {
 	m := newTestMachine(protocol)
 	applyEvents(t, m, []Event{admit, Prepared{}, readyA, readyB, orderOf(5, order)})
 	return m
@@ -36,27 +36,27 @@ func TestRefusal_KeepsTheLane(t *testing.T) {
 		refused = "Accepted Error/bad_params dismiss "
 		kept    = "Ended/YIELDED/false dispatch"
 	)
-	badA, badB := failed(0, "bad_params"), failed(1, "bad_params")
+	badA, badB := rankFailure(0, "bad_params"), rankFailure(1, "bad_params")
 	for name, c := range map[string]struct {
 		events []Event
 		want   string
 	}{
-		"all ranks":            {[]Event{dispatchedOK, badA, badB, runNext}, refused + kept},
-		"before the dispatch":  {[]Event{badA, badB, dispatchedOK, runNext}, refused + kept},
-		"one rank":             {[]Event{dispatchedOK, badA, time.Second, stoppedB, runNext}, refused + kept},
-		"one rank, early":      {[]Event{badA, dispatchedOK, stoppedB, runNext}, refused + kept},
-		"its peer was quicker": {[]Event{dispatchedOK, lostPeer(1), badA, runNext}, refused + kept},
-		"its peer was done":    {[]Event{dispatchedOK, resultB, badA, runNext}, refused + kept},
-		"bad input":            {[]Event{badInput, runNext}, "Error/bad_input " + kept},
-		"bad input, cancelled": {[]Event{promptYield, badInput, runNext}, "Error/bad_input " + kept},
+		"all ranks refuse":                          {[]Event{dispatchedOK, badA, badB, runNext}, refused + kept},
+		"ranks refuse before the dispatch ends":     {[]Event{badA, badB, dispatchedOK, runNext}, refused + kept},
+		"one rank refuses":                          {[]Event{dispatchedOK, badA, time.Second, stoppedB, runNext}, refused + kept},
+		"one rank refuses before the dispatch ends": {[]Event{badA, dispatchedOK, stoppedB, runNext}, refused + kept},
+		"the peer reports peer_lost first":          {[]Event{dispatchedOK, lostPeer(1), badA, runNext}, refused + kept},
+		"the peer has already finished":             {[]Event{dispatchedOK, resultB, badA, runNext}, refused + kept},
+		"bad input":                                 {[]Event{badInput, runNext}, "Error/bad_input " + kept},
+		"bad input, cancelled":                      {[]Event{promptYield, badInput, runNext}, "Error/bad_input " + kept},
 		"bad output": {[]Event{dispatchedOK, resultA, resultB, Stored{Attempt: sea1, Err: dirtar.ErrInvalid}, runNext},
 			"Accepted store Error/bad_output dismiss " + kept},
 
-		"its peer hangs":         {[]Event{dispatchedOK, badA, abortTimeout}, refused + "end/0s"},
-		"its peer fails":         {[]Event{dispatchedOK, badA, failed(1, "out_of_memory")}, refused + "Ended/YIELDED/false end/0s"},
-		"bad input, a rank died": {[]Event{Exited{Local: 1, Exit: killed9}, badInput}, "Error/bad_input RankExit end/0s"},
+		"the peer hangs":         {[]Event{dispatchedOK, badA, abortTimeout}, refused + "end/0s"},
+		"the peer fails":         {[]Event{dispatchedOK, badA, rankFailure(1, "out_of_memory")}, refused + "Ended/YIELDED/false end/0s"},
+		"bad input, a rank died": {[]Event{Exited{Local: 1, Exit: exitBySIGKILL}, badInput}, "Error/bad_input RankExit end/0s"},
 	} {
-		if got := applyEvents(t, orderedLane(t, "", runOf("sea-1", 1)), c.events); got != c.want {
+		if got := applyEvents(t, dispatchingMachine(t, "", runOf("sea-1", 1)), c.events); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
@@ -67,11 +67,11 @@ func TestRetire_ClosesTheLaneAfterTheRun(t *testing.T) {
 		return RankMessage{0, runner.Failure{Attempt: sea1, Error: runner.Error{Class: class}, Retire: true}}
 	}
 	for want, events := range map[string][]Event{
-		"Accepted store Result Ended/SUCCEEDED/false end/0s":           {dispatchedOK, RankMessage{0, runner.Result{Attempt: sea1, Retire: true}}, resultB, durable},
+		"Accepted store Result Ended/SUCCEEDED/false end/0s":           {dispatchedOK, RankMessage{0, runner.Result{Attempt: sea1, Retire: true}}, resultB, resultStored},
 		"Accepted dismiss Ended/YIELDED/false end/0s":                  {dispatchedOK, promptYield, retires(runner.ClassCancelled), stoppedB},
 		"Accepted Error/bad_params dismiss Ended/YIELDED/false end/0s": {dispatchedOK, retires("bad_params"), stoppedB},
 	} {
-		if got := applyEvents(t, orderedLane(t, "", runOf("sea-1", 1)), events); got != want {
+		if got := applyEvents(t, dispatchingMachine(t, "", runOf("sea-1", 1)), events); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
@@ -89,11 +89,11 @@ func TestRefusal_OnlyErrorsAboutTheRequest(t *testing.T) {
 		{Class: "out_of_memory"}:               false,
 		{Class: "unheard_of"}:                  false,
 	} {
-		m := orderedLane(t, "", runOf("sea-1", 1))
+		m := dispatchingMachine(t, "", runOf("sea-1", 1))
 		m.Apply(t0, dispatchedOK)
 		reported := m.Apply(t0, RankMessage{0, runner.Failure{Attempt: sea1, Error: e}})[0].(Report).GetError()
 		if kept := m.closer.details == nil; kept != want || reported.GetRefusal() != want {
-			t.Errorf("%+v: kept %t, reported %v", e, kept, reported)
+			t.Errorf("%+v: lane kept open = %t, reported error = %v", e, kept, reported)
 		}
 	}
 }
@@ -101,7 +101,7 @@ func TestRefusal_OnlyErrorsAboutTheRequest(t *testing.T) {
 func TestRefusal_ClosesLanesWithoutReuse(t *testing.T) {
 	singleUse := runOf("sea-1", 1)
 	singleUse.SingleUse = true
-	for _, m := range []*Machine{orderedLane(t, "", singleUse), orderedLane(t, taskconfig.ProtocolNone, runOf("sea-1", 1))} {
+	for _, m := range []*Machine{dispatchingMachine(t, "", singleUse), dispatchingMachine(t, taskconfig.ProtocolNone, runOf("sea-1", 1))} {
 		if got := applyEvents(t, m, []Event{badInput}); got != "Error/bad_input end/0s" {
 			t.Errorf("got %q", got)
 		}
@@ -109,14 +109,14 @@ func TestRefusal_ClosesLanesWithoutReuse(t *testing.T) {
 }
 
 func TestRefusal_IsReplayedBeforeTheEnd(t *testing.T) {
-	m := orderedLane(t, "", runOf("sea-1", 1))
-	applyEvents(t, m, []Event{dispatchedOK, failed(0, "bad_params"), stoppedB})
+	m := dispatchingMachine(t, "", runOf("sea-1", 1))
+	applyEvents(t, m, []Event{dispatchedOK, rankFailure(0, "bad_params"), stoppedB})
 	var got []string
 	for _, r := range m.Replay() {
 		got = append(got, describe(Report{r}))
 	}
 	if !slices.Equal(got, []string{"Ready", "Accepted", "Error/bad_params", "Ended/YIELDED/false"}) {
-		t.Errorf("replay %v", got)
+		t.Errorf("replay = %v, want the error before Ended", got)
 	}
 }
 
@@ -130,37 +130,37 @@ func TestPromptYield_KeepsTheLaneOrKills(t *testing.T) {
 		events []Event
 		want   string
 	}{
-		"in time":          {[]Event{dispatchedOK, promptYield, cancelLimit - 1, stoppedA, stoppedB, runNext}, "Accepted dismiss " + kept},
-		"late":             {[]Event{dispatchedOK, longStep, promptYield, stoppedA, cancelLimit, ProcessesGone{}}, "Accepted Step/2 dismiss " + killed},
-		"shortens a yield": {[]Event{dispatchedOK, longStep, yield, time.Second, promptYield, cancelLimit, ProcessesGone{}}, "Accepted Step/2 dismiss " + killed},
-		"after a refusal":  {[]Event{dispatchedOK, failed(0, "bad_params"), promptYield, cancelLimit, ProcessesGone{}}, "Accepted Error/bad_params dismiss " + killed},
-		"is not extended":  {[]Event{dispatchedOK, promptYield, cancelLimit / 2, promptYield, yield, cancelLimit / 2, ProcessesGone{}}, "Accepted dismiss " + killed},
-		"dispatching":      {[]Event{promptYield, dispatchedOK, stoppedA, stoppedB, runNext}, "Accepted dismiss " + kept},
-		"dispatch hangs":   {[]Event{promptYield, cancelLimit, ProcessesGone{}}, killed},
-		"late results":     {[]Event{dispatchedOK, promptYield, resultA, resultB, runNext}, "Accepted dismiss " + kept},
-		"result withheld":  {[]Event{dispatchedOK, resultA, resultB, promptYield, durable, runNext}, "Accepted store give-up-all dismiss " + kept},
+		"ranks stop in time":                   {[]Event{dispatchedOK, promptYield, cancelLimit - 1, stoppedA, stoppedB, runNext}, "Accepted dismiss " + kept},
+		"ranks stop too late":                  {[]Event{dispatchedOK, longStep, promptYield, stoppedA, cancelLimit, ProcessesGone{}}, "Accepted Step/2 dismiss " + killed},
+		"limit shortens an earlier yield":      {[]Event{dispatchedOK, longStep, yield, time.Second, promptYield, cancelLimit, ProcessesGone{}}, "Accepted Step/2 dismiss " + killed},
+		"after a refusal":                      {[]Event{dispatchedOK, rankFailure(0, "bad_params"), promptYield, cancelLimit, ProcessesGone{}}, "Accepted Error/bad_params dismiss " + killed},
+		"later yields do not extend the limit": {[]Event{dispatchedOK, promptYield, cancelLimit / 2, promptYield, yield, cancelLimit / 2, ProcessesGone{}}, "Accepted dismiss " + killed},
+		"yield during the dispatch":            {[]Event{promptYield, dispatchedOK, stoppedA, stoppedB, runNext}, "Accepted dismiss " + kept},
+		"dispatch hangs":                       {[]Event{promptYield, cancelLimit, ProcessesGone{}}, killed},
+		"late results":                         {[]Event{dispatchedOK, promptYield, resultA, resultB, runNext}, "Accepted dismiss " + kept},
+		"result withheld":                      {[]Event{dispatchedOK, resultA, resultB, promptYield, resultStored, runNext}, "Accepted store give-up-all dismiss " + kept},
 		"upload aborted": {[]Event{dispatchedOK, resultA, resultB, promptYield, Stored{Attempt: sea1, Err: context.Canceled}, runNext},
 			"Accepted store give-up-all dismiss " + kept},
 		"upload hangs": {[]Event{dispatchedOK, resultA, resultB, promptYield, cancelLimit, abortTimeout, ProcessesGone{}},
 			"Accepted store give-up-all dismiss give-up-all " + killed},
-		"upload not begun": {[]Event{dispatchedOK, shard(0, 7), resultA, resultB, promptYield, saved(0, 7), runNext},
+		"result upload has not started": {[]Event{dispatchedOK, shardWritten(0, 7), resultA, resultB, promptYield, shardUploaded(0, 7), runNext},
 			"Accepted upload/0 give-up dismiss give-up " + kept},
 	} {
-		if got := applyEvents(t, orderedLane(t, "", runOf("sea-1", 1)), c.events); got != c.want {
+		if got := applyEvents(t, dispatchingMachine(t, "", runOf("sea-1", 1)), c.events); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
 }
 
 func TestPromptYield_CancelsWithoutProtocol(t *testing.T) {
-	m := orderedLane(t, taskconfig.ProtocolNone, runOf("sea-1", 1))
+	m := dispatchingMachine(t, taskconfig.ProtocolNone, runOf("sea-1", 1))
 	if got := applyEvents(t, m, []Event{dispatchedOK, promptYield}); got != "Accepted end/5s" {
 		t.Errorf("got %q", got)
 	}
 }
 
 func TestStopTimeout_DoesNotShortenAPreemption(t *testing.T) {
-	m := orderedLane(t, "", runOf("sea-1", 1))
+	m := dispatchingMachine(t, "", runOf("sea-1", 1))
 	m.settings.stopTimeout = 100 * time.Millisecond
 	applyEvents(t, m, []Event{dispatchedOK})
 	if got := applyEvents(t, m, []Event{yield, time.Second, stoppedA, stoppedB, runNext}); got != "dismiss Ended/YIELDED/false dispatch" {
@@ -178,13 +178,13 @@ func TestStopTimeout_ExtendsEveryYield(t *testing.T) {
 		events []Event
 		want   string
 	}{
-		"cancel in time":     {[]Event{promptYield, limit - 1, stoppedA, stoppedB, runNext}, kept},
-		"preemption in time": {[]Event{yield, limit - 1, stoppedA, stoppedB, runNext}, kept},
-		"no run meanwhile":   {[]Event{promptYield, stoppedA, limit - 1, runNext}, "Refused"},
-		"late cancel":        {[]Event{promptYield, limit, ProcessesGone{}}, killed + "0"},
-		"is not extended":    {[]Event{yield, limit / 2, promptYield, yield, limit / 2, ProcessesGone{}}, killed + "1"},
+		"cancel in time":                            {[]Event{promptYield, limit - 1, stoppedA, stoppedB, runNext}, kept},
+		"preemption in time":                        {[]Event{yield, limit - 1, stoppedA, stoppedB, runNext}, kept},
+		"a run is refused while ranks are stopping": {[]Event{promptYield, stoppedA, limit - 1, runNext}, "Refused"},
+		"late cancel":                               {[]Event{promptYield, limit, ProcessesGone{}}, killed + "0"},
+		"later yields do not extend the limit":      {[]Event{yield, limit / 2, promptYield, yield, limit / 2, ProcessesGone{}}, killed + "1"},
 	} {
-		m := orderedLane(t, "", runOf("sea-1", 1))
+		m := dispatchingMachine(t, "", runOf("sea-1", 1))
 		m.settings.stopTimeout = limit
 		applyEvents(t, m, []Event{dispatchedOK})
 		if got := applyEvents(t, m, c.events); got != "dismiss "+c.want || m.Hello().GetStopTimeoutMillis() != 10_000 {

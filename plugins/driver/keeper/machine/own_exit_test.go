@@ -11,7 +11,7 @@ import (
 )
 
 var (
-	stops = map[string]Event{
+	stopEvents = map[string]Event{
 		"a cancel":             orderOf(5, &linkpb.Cancel{Gang: "sea-1", Attempt: 1}),
 		"a yield":              yield,
 		"a yield with a limit": orderOf(5, &linkpb.Yield{Gang: "sea-1", Attempt: 1, WithinMillis: 1000}),
@@ -28,15 +28,15 @@ func runningProgram(t *testing.T) *Machine {
 	return m
 }
 
-// The expected result is that of the same run without the stop.
+// A stop that arrives after the ranks have exited must give the same result as the same run without the stop.
 func TestOwnExit_AStopAfterItChangesNothing(t *testing.T) {
 	for ending, events := range map[string][]Event{
 		"success": {exitsA, exitsB, Stored{Attempt: sea1, Uploading: true}},
 		"failure": {exitsA, Exited{Attempt: sea1, Local: 1, Exit: process.Exit{Code: 7}}},
-		"crash":   {Exited{Attempt: sea1, Exit: killed9}},
+		"crash":   {Exited{Attempt: sea1, Exit: exitBySIGKILL}},
 	} {
 		want := applyEvents(t, runningProgram(t), events)
-		for name, stop := range stops {
+		for name, stop := range stopEvents {
 			for at := range events {
 				m := runningProgram(t)
 				raced := append(events[:at:at], Stopping{Cause: stop, Exited: []int{0, 1}})
@@ -53,7 +53,7 @@ func TestOwnExit_AStopAfterItChangesNothing(t *testing.T) {
 }
 
 func TestOwnExit_AStopOfARunningRankIsImmediate(t *testing.T) {
-	for name, stop := range stops {
+	for name, stop := range stopEvents {
 		want := applyEvents(t, runningProgram(t), []Event{exitsA, stop})
 		if got := applyEvents(t, runningProgram(t), []Event{exitsA, Stopping{Cause: stop, Exited: []int{0}}}); got != want || got == "" {
 			t.Errorf("%s: got %q, want %q", name, got, want)
@@ -63,7 +63,7 @@ func TestOwnExit_AStopOfARunningRankIsImmediate(t *testing.T) {
 
 func TestOwnExit_PostponedStopHasATimeout(t *testing.T) {
 	for hang, before := range map[string][]Event{"an exit is never reported": {exitsA}, "a child never dies": {exitsA, exitsB}} {
-		for name, stop := range stops {
+		for name, stop := range stopEvents {
 			m := runningProgram(t)
 			applyEvents(t, m, before)
 			stopping := Stopping{Cause: stop, Exited: []int{0, 1}}

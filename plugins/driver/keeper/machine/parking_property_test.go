@@ -14,40 +14,40 @@ import (
 // parkingChecker verifies each action against what the simulated ranks hold.
 type parkingChecker struct {
 	*parkingLane
-	// charged is what each model may occupy, until it is closed.
-	charged map[int]int64
-	// awaited is the model of the Switch that has no response yet.
-	awaited string
+	// chargedBytes maps a model's ID to the memory that the model may occupy until it is closed.
+	chargedBytes map[int]int64
+	// awaitedModel is the model of the Switch order that has no response yet.
+	awaitedModel string
 }
 
 func (c *parkingChecker) check(a Action) {
 	switch a := a.(type) {
 	case BeginSwitch:
-		c.awaited = a.Run.Model
+		c.awaitedModel = a.Run.Model
 	case MeasureModel:
-		c.charged[a.ID] = min(c.charged[a.ID], c.sizes[c.open[a.ID]])
+		c.chargedBytes[a.ID] = min(c.chargedBytes[a.ID], c.sizes[c.open[a.ID]])
 	case CloseModel:
 		if _, held := c.loads[a.ID]; held {
 			c.t.Fatalf("model %d is closed while the ranks hold it", a.ID)
 		}
-		delete(c.charged, a.ID)
+		delete(c.chargedBytes, a.ID)
 	case Broadcast:
 		c.checkOrder(a.Message)
 	case Dispatch:
-		load := c.loads[c.onGPUs]
+		load := c.loads[c.activeID]
 		if keyOf(a.Run.Model, a.Run.Pins) != (modelset.Key{Ref: load.Model.Name, Version: load.Model.Version}) || a.Model != load.Model.Name+load.Model.Version {
 			c.t.Fatalf("%v runs with digest %q on %+v", a.Run, a.Model, load)
 		}
 	case Report:
-		if ready := a.GetReady(); ready != nil && c.awaited != "" && ready.Model != c.awaited {
-			c.t.Fatalf("the switch to %s is answered with %v", c.awaited, ready)
+		if ready := a.GetReady(); ready != nil && c.awaitedModel != "" && ready.Model != c.awaitedModel {
+			c.t.Fatalf("the switch to %s is answered with %v", c.awaitedModel, ready)
 		}
 		if a.GetReady() != nil || a.GetSwitchFailed() != nil {
-			c.awaited = ""
+			c.awaitedModel = ""
 		}
 	case Terminate:
-		if c.awaited != "" || c.reports[len(c.reports)-1].GetSwitchFailed() == nil {
-			c.t.Fatalf("the lane closes without a failed switch: %v", c.words)
+		if c.awaitedModel != "" || c.reports[len(c.reports)-1].GetSwitchFailed() == nil {
+			c.t.Fatalf("the lane closes without a failed switch: %v", c.trace)
 		}
 	}
 }
@@ -56,20 +56,20 @@ func (c *parkingChecker) checkOrder(order runner.Message) {
 	busy := c.m.State() == linkpb.LaneState_LANE_STATE_BUSY
 	switch o := order.(type) {
 	case runner.Load:
-		c.charged[o.ID] = o.MaxBytes
+		c.chargedBytes[o.ID] = o.MaxBytes
 		var total int64
-		for _, bytes := range c.charged {
+		for _, bytes := range c.chargedBytes {
 			total += bytes
 		}
-		if total > testBudget || o.MaxBytes < 0 || o.MaxBytes == 0 && len(c.charged) > 1 || busy && !o.Background {
-			c.t.Fatalf("%+v is ordered with %v charged", o, c.charged)
+		if total > testBudget || o.MaxBytes < 0 || o.MaxBytes == 0 && len(c.chargedBytes) > 1 || busy && !o.Background {
+			c.t.Fatalf("load %+v violates the budget or interrupts a run; charged bytes: %v", o, c.chargedBytes)
 		}
 	case runner.Wake:
-		if active, held := c.loads[c.onGPUs]; busy || held && active.MaxBytes == 0 {
-			c.t.Fatalf("a wake disturbs %+v", active)
+		if active, held := c.loads[c.activeID]; busy || held && active.MaxBytes == 0 {
+			c.t.Fatalf("a wake is ordered while the lane is busy or the active model cannot be parked: %+v", active)
 		}
 	case runner.Evict:
-		if c.awaited == "" && o.ID == c.onGPUs {
+		if c.awaitedModel == "" && o.ID == c.activeID {
 			c.t.Fatalf("the active model is evicted outside a switch")
 		}
 	}
@@ -79,7 +79,7 @@ func TestParking_Invariants(t *testing.T) {
 	models := rapid.SampledFrom([]string{"a", "b", "c", "d#1", "d#2", "b#missing", "big", "huge", "none"})
 	rapid.Check(t, func(t *rapid.T) {
 		l := newParkingLane(t)
-		c := &parkingChecker{parkingLane: l, charged: map[int]int64{}}
+		c := &parkingChecker{parkingLane: l, chargedBytes: map[int]int64{}}
 		l.observe = c.check
 		l.noBackground = rapid.IntRange(0, 9).Draw(t, "no background") == 9
 		l.fileBytes["d"] = rapid.Int64Range(0, 2*testBudget).Draw(t, "file size")
@@ -104,7 +104,7 @@ func TestParking_Invariants(t *testing.T) {
 			case 28:
 				l.wait(20 * time.Second)
 			case 29:
-				if id := rapid.IntRange(1, 9).Draw(t, "id"); id != l.onGPUs || c.awaited != "" {
+				if id := rapid.IntRange(1, 9).Draw(t, "id"); id != l.activeID || c.awaitedModel != "" {
 					l.apply(ModelDiscarded{id, ErrPinUnusable})
 				}
 			default:
@@ -112,8 +112,8 @@ func TestParking_Invariants(t *testing.T) {
 			}
 		}
 		l.settle()
-		if c.awaited != "" {
-			t.Fatalf("the switch to %s has no answer: %v", c.awaited, l.words)
+		if c.awaitedModel != "" {
+			t.Fatalf("the switch to %s got no response: %v", c.awaitedModel, l.trace)
 		}
 		if p := l.m.parking.lastReport.GetParking(); l.m.closer.details == nil && (len(l.open) != len(p.Models)+1 || len(l.loads) != len(l.open)) {
 			t.Fatalf("%v are open and %v loaded, but the report is %v", l.open, l.loads, p)

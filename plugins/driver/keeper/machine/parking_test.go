@@ -22,21 +22,21 @@ type parkingLane struct {
 	m   *Machine
 	now time.Time
 
-	sizes     map[string]int64 // by model name; a model without a size does not exist
+	sizes     map[string]int64 // keyed by model name; a model without a size does not exist
 	fileBytes map[string]int64
 	// wakeFailures is how many more wakes of a model fail.
 	wakeFailures map[string]int
-	// understates makes the ranks ignore Load.MaxBytes.
-	understates, noBackground bool
+	// ignoresMaxBytes makes the ranks ignore Load.MaxBytes. noBackground makes them refuse background loads.
+	ignoresMaxBytes, noBackground bool
 
-	queues  [3][]Event // one for each of the two ranks, and one for the keeper's I/O
-	open    map[int]string
-	loads   map[int]runner.Load // until the eviction is ordered
-	onGPUs  int
-	gangs   int
-	words   []string
-	reports []*linkpb.KeeperReport
-	// observe sees each action before it takes effect.
+	queues   [3][]Event // one for each of the two ranks, and one for the keeper's I/O
+	open     map[int]string
+	loads    map[int]runner.Load // keyed by model ID; an entry is deleted when its eviction is ordered
+	activeID int
+	gangs    int
+	trace    []string
+	reports  []*linkpb.KeeperReport
+	// observe is called with each action before the action takes effect.
 	observe func(Action)
 }
 
@@ -125,7 +125,7 @@ func (l *parkingLane) deliver(queue int) {
 func (l *parkingLane) settle() {
 	for rounds := 0; len(slices.Concat(l.queues[:]...)) > 0; rounds++ {
 		if rounds > 1000 {
-			l.t.Fatalf("the lane does not settle: %v", l.words)
+			l.t.Fatalf("the lane does not settle: %v", l.trace)
 		}
 		for queue := range l.queues {
 			l.deliver(queue)
@@ -144,7 +144,7 @@ func (l *parkingLane) apply(events ...Event) {
 }
 
 func (l *parkingLane) tracef(format string, args ...any) {
-	l.words = append(l.words, fmt.Sprintf(format, args...))
+	l.trace = append(l.trace, fmt.Sprintf(format, args...))
 }
 
 func (l *parkingLane) perform(a Action) {
@@ -202,19 +202,19 @@ func (l *parkingLane) respond(order runner.Message) runner.Message {
 			return runner.ModelError{ID: o.ID, Class: runner.ClassUnsupported}
 		case size == 0:
 			return runner.ModelError{ID: o.ID, Class: runner.ClassBadModel, Message: "no such model"}
-		case o.MaxBytes > 0 && size > o.MaxBytes && !l.understates:
+		case o.MaxBytes > 0 && size > o.MaxBytes && !l.ignoresMaxBytes:
 			return runner.ModelError{ID: o.ID, Class: runner.ClassTooLarge, Bytes: size}
 		}
 		return runner.Loaded{ID: o.ID, Bytes: 1}
 	case runner.Wake:
 		model := l.loads[o.ID].Model
 		l.tracef("wake:%s", model.Name)
-		l.onGPUs = 0
+		l.activeID = 0
 		if l.wakeFailures[model.Name] > 0 {
 			l.wakeFailures[model.Name]--
 			return runner.ModelError{ID: o.ID, Class: runner.ClassWake}
 		}
-		l.onGPUs = o.ID
+		l.activeID = o.ID
 		return runner.Ready{ID: o.ID, ModelDigest: model.Name + model.Version}
 	}
 	id := order.(runner.Evict).ID
@@ -223,8 +223,8 @@ func (l *parkingLane) respond(order runner.Message) runner.Message {
 	return runner.Evicted{ID: id}
 }
 
-// holds describes the models in the latest Parking report.
-func (l *parkingLane) holds() string {
+// describeModels describes the models in the latest Parking report.
+func (l *parkingLane) describeModels() string {
 	for _, r := range slices.Backward(l.reports) {
 		if p := r.GetParking(); p != nil {
 			text := fmt.Sprintf("%s=%d", p.Model, p.ActiveBytes)
@@ -237,11 +237,12 @@ func (l *parkingLane) holds() string {
 	return ""
 }
 
-// parkingCase starts with an idle lane that has switched from model a through the models in before.
+// parkingCase is a test case that starts with an idle lane. The lane was opened for model a, and has then switched to
+// each of the models in before.
 type parkingCase struct {
-	before      []string
-	do          func(*parkingLane)
-	want, holds string // holds is not checked if it is empty
+	before           []string
+	do               func(*parkingLane)
+	want, wantModels string // wantModels is not checked if it is empty
 }
 
 func runParkingCases(t *testing.T, cases map[string]parkingCase) {
@@ -250,14 +251,14 @@ func runParkingCases(t *testing.T, cases map[string]parkingCase) {
 			l := newParkingLane(t)
 			l.start("a")
 			l.switchTo(c.before...)
-			l.words = nil
+			l.trace = nil
 			c.do(l)
 			l.settle()
-			if got := strings.Join(l.words, " "); got != c.want {
+			if got := strings.Join(l.trace, " "); got != c.want {
 				t.Errorf("got  %s\nwant %s", got, c.want)
 			}
-			if got := l.holds(); c.holds != "" && got != c.holds {
-				t.Errorf("the lane holds %q, want %q", got, c.holds)
+			if got := l.describeModels(); c.wantModels != "" && got != c.wantModels {
+				t.Errorf("the lane holds %q, want %q", got, c.wantModels)
 			}
 		})
 	}
@@ -271,24 +272,24 @@ func TestSwitch_EvictsToFit(t *testing.T) {
 	b := []string{"b"}
 	bc := []string{"b", "c"}
 	runParkingCases(t, map[string]parkingCase{
-		"load":   {nil, switchTo("b"), "load:b/70 wake:b Loaded:b", "b=30 a=30 slots=2"},
-		"wake":   {b, switchTo("a"), "wake:a Woken:a", "a=30 b=30 slots=2"},
-		"active": {nil, switchTo("a"), "Ready:a", "a=30 slots=2"},
+		"load":                     {nil, switchTo("b"), "load:b/70 wake:b Loaded:b", "b=30 a=30 slots=2"},
+		"wake":                     {b, switchTo("a"), "wake:a Woken:a", "a=30 b=30 slots=2"},
+		"target is already active": {nil, switchTo("a"), "Ready:a", "a=30 slots=2"},
 		"least recently used": {bc, switchTo("d"),
 			"load:d/10 evict:d evict:a load:d/40 wake:d Loaded:d", "d=30 b=30 c=30 slots=2"},
-		"ranking, and the size of the files": {bc, func(l *parkingLane) { l.fileBytes["d"] = 30; l.orderSwitch("d", "a", "c", "b") },
+		"ranking and file size choose the victim": {bc, func(l *parkingLane) { l.fileBytes["d"] = 30; l.orderSwitch("d", "a", "c", "b") },
 			"evict:b load:d/40 wake:d Loaded:d", ""},
-		"unlisted first": {bc, func(l *parkingLane) { l.fileBytes["d"] = 30; l.orderSwitch("d", "a") },
+		"unranked models are evicted first": {bc, func(l *parkingLane) { l.fileBytes["d"] = 30; l.orderSwitch("d", "a") },
 			"evict:b load:d/40 wake:d Loaded:d", ""},
-		"an earlier measurement": {[]string{"b", "c", "d"}, switchTo("a"), "evict:b load:a/40 wake:a Loaded:a", ""},
+		"an earlier measurement predicts the size": {[]string{"b", "c", "d"}, switchTo("a"), "evict:b load:a/40 wake:a Loaded:a", ""},
 		"large files do not evict the active model": {nil, func(l *parkingLane) { l.fileBytes["b"] = 500; l.switchTo("b") },
 			"load:b/70 wake:b Loaded:b", ""},
-		"fits only alone": {nil, switchTo("big"), "load:big/70 evict:big evict:a load:big/100 wake:big Loaded:big", "big=80 slots=0"},
-		"exceeds the budget": {b, switchTo("huge"),
+		"target fits only alone": {nil, switchTo("big"), "load:big/70 evict:big evict:a load:big/100 wake:big Loaded:big", "big=80 slots=0"},
+		"target exceeds the budget": {b, switchTo("huge"),
 			"load:huge/40 evict:huge evict:a evict:b load:huge/0 wake:huge Loaded:huge", "huge=0 slots=0 no_preload"},
-		"is never parked": {[]string{"huge"}, switchTo("b"), "load:b/100 evict:huge wake:b Loaded:b", "b=30 slots=2"},
-		"ends up over the budget": {b, func(l *parkingLane) {
-			l.understates = true
+		"an oversized model is never parked": {[]string{"huge"}, switchTo("b"), "load:b/100 evict:huge wake:b Loaded:b", "b=30 slots=2"},
+		"target is larger than its load limit": {b, func(l *parkingLane) {
+			l.ignoresMaxBytes = true
 			l.sizes["c"] = 60
 			l.switchTo("c")
 		},
@@ -299,7 +300,7 @@ func TestSwitch_EvictsToFit(t *testing.T) {
 
 func TestSwitch_EvictsTheActiveModelByValue(t *testing.T) {
 	bc := []string{"b", "c"}
-	to := func(model string, wakeFailures int) func(*parkingLane) {
+	orderSwitchTo := func(model string, wakeFailures int) func(*parkingLane) {
 		return func(l *parkingLane) {
 			l.fileBytes[model] = 30
 			l.wakeFailures["b"] = wakeFailures
@@ -307,9 +308,9 @@ func TestSwitch_EvictsTheActiveModelByValue(t *testing.T) {
 		}
 	}
 	runParkingCases(t, map[string]parkingCase{
-		"load succeeds":    {bc, to("d", 0), "evict:c load:d/40 wake:d Loaded:d", "d=30 a=30 b=30 slots=2"},
-		"load fails":       {bc, to("none", 0), "evict:c load:none/40 evict:none wake:b Failed:bad_model/false Ready:b", "b=30 a=30 slots=2"},
-		"substitute fails": {bc, to("none", 1), "evict:c load:none/40 evict:none wake:b evict:b Failed:bad_model/true end", ""},
+		"load succeeds":    {bc, orderSwitchTo("d", 0), "evict:c load:d/40 wake:d Loaded:d", "d=30 a=30 b=30 slots=2"},
+		"load fails":       {bc, orderSwitchTo("none", 0), "evict:c load:none/40 evict:none wake:b Failed:bad_model/false Ready:b", "b=30 a=30 slots=2"},
+		"substitute fails": {bc, orderSwitchTo("none", 1), "evict:c load:none/40 evict:none wake:b evict:b Failed:bad_model/true end", ""},
 	})
 }
 
@@ -319,9 +320,9 @@ func TestSwitch_Fails(t *testing.T) {
 		"the lane stays warm": {nil, func(l *parkingLane) { l.switchTo("none"); l.run("a") },
 			"load:none/70 evict:none Failed:bad_model/false Ready:a run:a", "a=30 slots=2"},
 		"not in the cache": {nil, switchTo("b#missing"), "Failed:" + nodeErrorClass(ErrPinUnusable) + "/false Ready:a", "a=30 slots=2"},
-		"a wake falls back": {b, func(l *parkingLane) { l.wakeFailures["a"] = 1; l.switchTo("a") },
+		"a failed wake falls back to a load": {b, func(l *parkingLane) { l.wakeFailures["a"] = 1; l.switchTo("a") },
 			"wake:a evict:a evict:b load:a/100 wake:a Ready:a", "a=30 slots=2"},
-		"only once": {b, func(l *parkingLane) { l.wakeFailures["a"] = 2; l.switchTo("a") },
+		"the fallback is tried only once": {b, func(l *parkingLane) { l.wakeFailures["a"] = 2; l.switchTo("a") },
 			"wake:a evict:a evict:b load:a/100 wake:a evict:a Failed:wake/true end", ""},
 		"ready_timeout": {nil, func(l *parkingLane) { l.wait(time.Hour); l.orderSwitch("b"); l.wait(time.Minute) }, "Failed:load/true end", ""},
 		"an eviction hangs": {[]string{"b", "c", "d"}, func(l *parkingLane) {
@@ -330,13 +331,13 @@ func TestSwitch_Fails(t *testing.T) {
 			l.deliver(ioQueue)
 			l.wait(modelset.EvictTimeout)
 		}, "evict:b Failed:load/true end", ""},
-		"a rank exits": {nil, func(l *parkingLane) { l.orderSwitch("b"); l.apply(Exited{Exit: killed9}) }, "Failed:load/true end", ""},
+		"a rank exits": {nil, func(l *parkingLane) { l.orderSwitch("b"); l.apply(Exited{Exit: exitBySIGKILL}) }, "Failed:load/true end", ""},
 		"cancelled": {nil, func(l *parkingLane) {
 			l.run("a")(0)
 			l.apply(orderOf(5, &linkpb.Cancel{Gang: l.orderSwitch("b").Gang, Attempt: 1}))
 		}, "run:a end", ""},
 		"during a run": {nil, func(l *parkingLane) { l.run("a"); l.orderSwitch("b") }, "run:a Refused", "a=30 slots=2"},
-		"replaced": {nil, func(l *parkingLane) { l.orderSwitch("b"); l.deliver(ioQueue); l.orderSwitch("c") },
+		"replaced by another switch": {nil, func(l *parkingLane) { l.orderSwitch("b"); l.deliver(ioQueue); l.orderSwitch("c") },
 			"load:b/70 evict:b load:c/70 wake:c Loaded:c", "c=30 a=30 slots=2"},
 		"replaced during a wake": {b, func(l *parkingLane) { l.orderSwitch("a"); l.orderSwitch("b") }, "wake:a wake:b Woken:b", "b=30 a=30 slots=2"},
 	})
@@ -345,25 +346,25 @@ func TestSwitch_Fails(t *testing.T) {
 func TestRun_NeedsTheActiveModel(t *testing.T) {
 	run := func(model string) func(*parkingLane) { return func(l *parkingLane) { l.run(model) } }
 	runParkingCases(t, map[string]parkingCase{
-		"with its digest":               {[]string{"b#1"}, run("b#1"), "run:b1", ""},
-		"a parked model":                {[]string{"b"}, run("a"), "Refused", ""},
-		"another version":               {[]string{"b#1"}, run("b#2"), "Refused", ""},
-		"an old leader":                 {nil, run(""), "run:a", ""},
-		"an old leader, after a switch": {[]string{"b"}, run(""), "Refused", ""},
+		"active model with the same digest": {[]string{"b#1"}, run("b#1"), "run:b1", ""},
+		"a parked model":                    {[]string{"b"}, run("a"), "Refused", ""},
+		"another version":                   {[]string{"b#1"}, run("b#2"), "Refused", ""},
+		"an old leader":                     {nil, run(""), "run:a", ""},
+		"an old leader, after a switch":     {[]string{"b"}, run(""), "Refused", ""},
 	})
 }
 
 func TestPreload_Cases(t *testing.T) {
 	bc := []string{"b", "c"}
 	runParkingCases(t, map[string]parkingCase{
-		"during a run": {nil, func(l *parkingLane) { l.run("a"); l.preload("b") }, "run:a preload:b/70", "a=30 b=30 slots=2"},
-		"evicts first": {bc, func(l *parkingLane) { l.preload("d", "b", "c") }, "evict:b preload:d/40", "c=30 a=30 d=30 slots=2"},
-		"does not fit": {bc, func(l *parkingLane) { l.fileBytes["d"] = 30; l.preload("d") }, "", "c=30 a=30 b=30 slots=2 no_preload"},
-		"a switch waits for it": {nil, func(l *parkingLane) { l.preload("b"); l.deliver(ioQueue); l.orderSwitch("b") },
+		"during a run":          {nil, func(l *parkingLane) { l.run("a"); l.preload("b") }, "run:a preload:b/70", "a=30 b=30 slots=2"},
+		"evicts before loading": {bc, func(l *parkingLane) { l.preload("d", "b", "c") }, "evict:b preload:d/40", "c=30 a=30 d=30 slots=2"},
+		"does not fit":          {bc, func(l *parkingLane) { l.fileBytes["d"] = 30; l.preload("d") }, "", "c=30 a=30 b=30 slots=2 no_preload"},
+		"a switch waits for the preload": {nil, func(l *parkingLane) { l.preload("b"); l.deliver(ioQueue); l.orderSwitch("b") },
 			"preload:b/70 wake:b Ready:b", ""},
-		"a load abandons it": {nil, func(l *parkingLane) { l.preload("b"); l.deliver(ioQueue); l.orderSwitch("c"); l.deliver(ioQueue) },
+		"a load abandons the preload": {nil, func(l *parkingLane) { l.preload("b"); l.deliver(ioQueue); l.orderSwitch("c"); l.deliver(ioQueue) },
 			"preload:b/70 evict:b load:c/70 wake:c Loaded:c", "c=30 a=30 slots=2"},
-		"a wake does not": {[]string{"b"}, func(l *parkingLane) { l.preload("c"); l.deliver(ioQueue); l.orderSwitch("a") },
+		"a wake does not abandon the preload": {[]string{"b"}, func(l *parkingLane) { l.preload("c"); l.deliver(ioQueue); l.orderSwitch("a") },
 			"preload:c/40 wake:a Woken:a", "a=30 b=30 c=30 slots=2"},
 		"unsupported": {nil, func(l *parkingLane) {
 			l.noBackground = true
@@ -380,7 +381,7 @@ func TestPreload_Cases(t *testing.T) {
 				l.wait(modelset.PreloadPause)
 			}
 		}, "preload:none/70 evict:none preload:none/70 evict:none", "a=30 slots=2"},
-		"hangs": {nil, func(l *parkingLane) { l.preload("b"); l.deliver(ioQueue); l.wait(time.Minute) },
+		"preload hangs": {nil, func(l *parkingLane) { l.preload("b"); l.deliver(ioQueue); l.wait(time.Minute) },
 			"preload:b/70 evict:b", "a=30 slots=2 no_preload"},
 	})
 }
@@ -391,12 +392,12 @@ func TestParking_ProtectsTheLane(t *testing.T) {
 	runParkingCases(t, map[string]parkingCase{
 		"a parked copy is damaged":   {b, func(l *parkingLane) { l.apply(ModelDiscarded{1, discarded}) }, "evict:a", "b=30 slots=2"},
 		"the active copy is damaged": {b, func(l *parkingLane) { l.apply(ModelDiscarded{2, discarded}) }, "Error/" + nodeErrorClass(discarded) + " end", ""},
-		"memory pressure evicts what it must": {[]string{"b", "c"}, func(l *parkingLane) { l.apply(MemorySampled{-10}, MemorySampled{-10}) },
+		"memory pressure evicts no more than needed": {[]string{"b", "c"}, func(l *parkingLane) { l.apply(MemorySampled{-10}, MemorySampled{-10}) },
 			"evict:a", "c=30 b=30 slots=2 no_preload"},
-		"and abandons a preload": {nil, func(l *parkingLane) { l.preload("b"); l.deliver(ioQueue); l.apply(MemorySampled{-1}) },
+		"memory pressure abandons a preload": {nil, func(l *parkingLane) { l.preload("b"); l.deliver(ioQueue); l.apply(MemorySampled{-1}) },
 			"preload:b/70 evict:b", "a=30 slots=2 no_preload"},
 		"headroom limits a preload": {nil, func(l *parkingLane) { l.apply(MemorySampled{35}); l.preload("b") }, "preload:b/35", ""},
-		"a new model is no leak": {nil, func(l *parkingLane) {
+		"a new model does not count as a leak": {nil, func(l *parkingLane) {
 			l.run("a")(1 << 30)
 			l.switchTo("b")
 			l.run("b")(4 << 30)
@@ -423,18 +424,18 @@ func TestParking_Startup(t *testing.T) {
 		events []Event
 		want   string
 	}{
-		"accepted":      {"a", []Event{RankMessage{0, parks}, RankMessage{1, parks}}, "load:a/100 wake:a Ready:a"},
-		"declined":      {"a", []Event{RankMessage{0, declines}, RankMessage{1, declines}, readyA, readyB}, "Ready:"},
-		"mixed":         {"a", []Event{RankMessage{0, declines}, RankMessage{1, parks}}, "end"},
-		"not offered":   {"", []Event{RankMessage{0, parks}}, "end"},
-		"ready unasked": {"a", []Event{RankMessage{0, parks}, readyA}, "end"},
-		"too large":     {"huge", []Event{RankMessage{0, parks}, RankMessage{1, parks}}, "load:huge/100 evict:huge load:huge/0 wake:huge Ready:huge"},
+		"accepted":                   {"a", []Event{RankMessage{0, parks}, RankMessage{1, parks}}, "load:a/100 wake:a Ready:a"},
+		"declined":                   {"a", []Event{RankMessage{0, declines}, RankMessage{1, declines}, readyA, readyB}, "Ready:"},
+		"mixed":                      {"a", []Event{RankMessage{0, declines}, RankMessage{1, parks}}, "end"},
+		"not offered":                {"", []Event{RankMessage{0, parks}}, "end"},
+		"ready without a wake order": {"a", []Event{RankMessage{0, parks}, readyA}, "end"},
+		"too large":                  {"huge", []Event{RankMessage{0, parks}, RankMessage{1, parks}}, "load:huge/100 evict:huge load:huge/0 wake:huge Ready:huge"},
 	} {
 		l := newParkingLane(t)
 		l.admit(c.model)
 		l.apply(c.events...)
 		l.settle()
-		if got := strings.Join(l.words, " "); got != c.want {
+		if got := strings.Join(l.trace, " "); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
@@ -474,10 +475,10 @@ func TestParking_PrefetchNeedsTheActiveModel(t *testing.T) {
 		return l.m.Apply(l.now, o)[0]
 	}
 	if refused, _ := prefetch("b").(Report); refused.GetPrefetched().GetError() == "" {
-		t.Errorf("for another model: %v", refused)
+		t.Errorf("prefetch for an inactive model: got %v, want an error", refused)
 	}
 	l.switchTo("b")
 	if started, _ := prefetch("b").(Prefetch); started.Model != "b" {
-		t.Errorf("after the switch: %v", started)
+		t.Errorf("prefetch after the switch: got %v, want it to start for model b", started)
 	}
 }

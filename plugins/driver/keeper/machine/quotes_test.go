@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
-// checkQuoted requires that the log gets the word "private", and Nomad's task events do not.
+// checkQuoted checks that the message contains the word "private", and that the task event derived from it does not.
 func checkQuoted(t *testing.T, message string) {
 	t.Helper()
 	event := gang.WithoutQuotes(message)

@@ -9,10 +9,10 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-func TestSaveCancelledByTheResultIsNotAFailure(t *testing.T) {
+func TestSave_CanceledByTheResultIsNotAFailure(t *testing.T) {
 	m := New(lane.Config{GPUs: make([]lane.GPU, 2)}, t0)
 	done := runner.Result{Attempt: sea1}
-	for _, e := range []Event{admit, readyA, readyB, runOrder, dispatchedOK, saveAt(7, false), shard(0, 7), shard(1, 7), saved(0, 7), RankMessage{0, done}, RankMessage{1, done}} {
+	for _, e := range []Event{admit, readyA, readyB, runOrder, dispatchedOK, saveAt(7, false), shardWritten(0, 7), shardWritten(1, 7), shardUploaded(0, 7), RankMessage{0, done}, RankMessage{1, done}} {
 		m.Apply(t0, e)
 	}
 	actions := m.Apply(t0, Uploaded{Attempt: sea1, Step: 7, Local: 1, Err: context.Canceled})
@@ -24,7 +24,7 @@ func TestSaveCancelledByTheResultIsNotAFailure(t *testing.T) {
 	}
 }
 
-func TestNewerSaveCancelsOlderUploads(t *testing.T) {
+func TestSave_CancelsOlderUploads(t *testing.T) {
 	m := New(lane.Config{GPUs: make([]lane.GPU, 2)}, t0)
 	for _, e := range []Event{admit, readyA, readyB, runOrder, dispatchedOK, RankMessage{0, runner.Checkpoint{Attempt: sea1, I: 1, Path: "a"}}} {
 		m.Apply(t0, e)
@@ -37,7 +37,7 @@ func TestNewerSaveCancelsOlderUploads(t *testing.T) {
 
 func TestSave_RepeatedOrderRepeatsTheResponse(t *testing.T) {
 	m := New(lane.Config{GPUs: make([]lane.GPU, 2)}, t0)
-	for _, e := range []Event{admit, readyA, readyB, runOrder, dispatchedOK, saveAt(7, false), shard(0, 7), shard(1, 7), saved(0, 7), saved(1, 7)} {
+	for _, e := range []Event{admit, readyA, readyB, runOrder, dispatchedOK, saveAt(7, false), shardWritten(0, 7), shardWritten(1, 7), shardUploaded(0, 7), shardUploaded(1, 7)} {
 		m.Apply(t0, e)
 	}
 	reportsShards := func(a Action) bool {
@@ -54,7 +54,7 @@ func TestSave_RepeatedOrderRepeatsTheResponse(t *testing.T) {
 
 func TestSave_RepeatedOrderRepeatsAFailure(t *testing.T) {
 	m := newTestMachine("")
-	applyEvents(t, m, []Event{admit, readyA, readyB, runOrder, dispatchedOK, saveAt(7, false), shard(0, 7), Uploaded{Attempt: sea1, Step: 7, Err: context.DeadlineExceeded}})
+	applyEvents(t, m, []Event{admit, readyA, readyB, runOrder, dispatchedOK, saveAt(7, false), shardWritten(0, 7), Uploaded{Attempt: sea1, Step: 7, Err: context.DeadlineExceeded}})
 	if got, want := applyEvents(t, m, []Event{saveAt(7, false)}), "ask/7/false Committed/7/false"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}

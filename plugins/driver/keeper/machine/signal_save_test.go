@@ -13,15 +13,15 @@ import (
 	"github.com/gangd/gangd/plugins/driver/process"
 )
 
-func TestSignalsAndExitsWithoutProtocol(t *testing.T) {
+func TestSignalSave_ClassifiesExits(t *testing.T) {
 	order := func(step uint32, hold, collect bool) Event {
 		return orderOf(5, &linkpb.Save{Gang: "sea-1", Attempt: 1, AtStep: step, Hold: hold, Barrier: true, Collect: collect})
 	}
 	periodic := order(1, false, false)
 	stop := order(1, true, false)
 	collect := order(1, false, true)
-	once := []Event{periodic, collect, saved(0, 1), saved(1, 1)}
-	twice := slices.Concat(once, []Event{order(2, false, false), order(2, false, true), saved(0, 2), saved(1, 2)})
+	once := []Event{periodic, collect, shardUploaded(0, 1), shardUploaded(1, 1)}
+	twice := slices.Concat(once, []Event{order(2, false, false), order(2, false, true), shardUploaded(0, 2), shardUploaded(1, 2)})
 	exits := func(code int) []Event {
 		return []Event{Exited{Local: 0, Exit: process.Exit{Code: code}}, Exited{Local: 1}}
 	}
@@ -41,22 +41,22 @@ func TestSignalsAndExitsWithoutProtocol(t *testing.T) {
 		before, events []Event
 		want           string
 	}{
-		"saves and exits 0":           {[]Event{periodic}, append(exits(0), once[1:]...), "Interrupted Release Saved/1"},
-		"exits soon after the upload": {once, exits(0), "Interrupted"},
-		"finishes later":              {once, append([]Event{savesignal.MinExitWindow}, exits(0)...), "store"},
-		"has outlived a signal":       {twice, exits(0), "store"},
-		"was never signalled":         {[]Event{periodic, unhandled, unhandled}, append(exits(0), abandoned, abandoned), "give-up-all store"},
-		"its directory is unreadable": {[]Event{periodic, unreadable, unreadable}, exits(0), "store"},
-		"its own save is no answer":   {[]Event{passive, collect, saved(0, 1), saved(1, 1), savesignal.MinExitWindow, order(2, false, false)}, exits(0), "Interrupted"},
-		"the signal kills its child":  {[]Event{periodic}, exits(138), "Interrupted"},
-		"fails during a save":         {[]Event{periodic}, exits(1), "Error/exit end/0s"},
-		"exits on the stop signal":    {twice, append([]Event{order(3, true, false)}, exits(143)...), "Collect Interrupted"},
-		"crashes on the stop signal":  {[]Event{stop}, exits(1), "Interrupted"},
-		"repeated orders":             {nil, []Event{periodic, periodic, collect, collect, saved(0, 1), saved(1, 1), collect}, "Collect Release Saved/1 Saved/1"},
-		"failover before the upload":  {[]Event{periodic}, failover, "give-up Collect Release Saved/1"},
-		"failover during the upload":  {[]Event{periodic, collect}, failover, "give-up Collect Release Saved/1"},
-		"cancel has one grace":        {nil, []Event{cancel, cancel}, "end/5s"},
-		"yield outlasts the grace":    {nil, []Event{yield, 6 * time.Second, RunKilled{Attempt: sea1}}, "sweep Ended/YIELDED/true"},
+		"saves and exits 0":                                   {[]Event{periodic}, append(exits(0), once[1:]...), "Interrupted Release Saved/1"},
+		"exits soon after the upload":                         {once, exits(0), "Interrupted"},
+		"finishes later":                                      {once, append([]Event{savesignal.MinExitWindow}, exits(0)...), "store"},
+		"finishes after surviving an earlier signal":          {twice, exits(0), "store"},
+		"was never signalled":                                 {[]Event{periodic, unhandled, unhandled}, append(exits(0), abandoned, abandoned), "give-up-all store"},
+		"checkpoint directory is unreadable":                  {[]Event{periodic, unreadable, unreadable}, exits(0), "store"},
+		"a passive save does not count as surviving a signal": {[]Event{passive, collect, shardUploaded(0, 1), shardUploaded(1, 1), savesignal.MinExitWindow, order(2, false, false)}, exits(0), "Interrupted"},
+		"the signal kills its child":                          {[]Event{periodic}, exits(138), "Interrupted"},
+		"fails during a save":                                 {[]Event{periodic}, exits(1), "Error/exit end/0s"},
+		"exits on the stop signal":                            {twice, append([]Event{order(3, true, false)}, exits(143)...), "Collect Interrupted"},
+		"crashes on the stop signal":                          {[]Event{stop}, exits(1), "Interrupted"},
+		"repeated orders":                                     {nil, []Event{periodic, periodic, collect, collect, shardUploaded(0, 1), shardUploaded(1, 1), collect}, "Collect Release Saved/1 Saved/1"},
+		"failover before the upload":                          {[]Event{periodic}, failover, "give-up Collect Release Saved/1"},
+		"failover during the upload":                          {[]Event{periodic, collect}, failover, "give-up Collect Release Saved/1"},
+		"a repeated cancel starts no second grace period":     {nil, []Event{cancel, cancel}, "end/5s"},
+		"yield waits beyond the grace period":                 {nil, []Event{yield, 6 * time.Second, RunKilled{Attempt: sea1}}, "sweep Ended/YIELDED/true"},
 	} {
 		m := newTestMachine(taskconfig.ProtocolNone)
 		applyEvents(t, m, append([]Event{admit, Prepared{}, runOrder, dispatchedOK}, c.before...))

@@ -10,10 +10,10 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
-func TestARunnerCannotClaimUnusableWeights(t *testing.T) {
+func TestMachine_RunnerCannotClaimUnusableWeights(t *testing.T) {
 	claim := RankMessage{0, runner.Failure{Attempt: sea1, Error: runner.Error{Class: weights.ErrorClass}}}
 	if got := applyEvents(t, newTestMachine(""), []Event{admit, readyA, readyB, runOrder, dispatchedOK, claim}); strings.Contains(got, "Error/weights_unusable") {
-		t.Errorf("got %s", got)
+		t.Errorf("got %s, want no weights_unusable error", got)
 	}
 }
 
@@ -47,7 +47,7 @@ func TestOverrides_NeedADedicatedLane(t *testing.T) {
 	}
 }
 
-func TestMachine_GPUsNotFreeIsTheKeepersClass(t *testing.T) {
+func TestMachine_OnlyTheKeeperReportsGPUsNotFree(t *testing.T) {
 	const class = "Error/" + gang.ClassGPUsNotFree
 	for name, c := range map[string]struct {
 		events []Event

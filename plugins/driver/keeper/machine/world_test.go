@@ -22,16 +22,16 @@ func TestReports_UseProcessRanks(t *testing.T) {
 		taskconfig.PerNode: "Gang sea-1 attempt 1 started (member 1, rank 1) for tenant acme in tier production; stage 1; step 1; error 1; rank 1 failed (oom): no room; " +
 			"exit 1; rank 1 was killed by SIGKILL",
 	} {
-		c := laneOf4(processes)
+		c := fourGPULane(processes)
 		last := c.Ranks() - 1
 		oom.Local = last
 		var words []string
-		for _, end := range []Event{oom, Exited{Local: last, Exit: killed9}} {
-			m, _ := dispatchedRun(t, c, memberOf(1))
+		for _, end := range []Event{oom, Exited{Local: last, Exit: exitBySIGKILL}} {
+			m, _ := dispatchedRun(t, c, runOfMember(1))
 			for _, e := range []Event{dispatchedOK, RankMessage{last, runner.Stage{Attempt: sea1, Stage: "denoise"}}, RankMessage{last, runner.Step{Attempt: sea1, I: 1, N: 2}}, end} {
 				for _, a := range m.Apply(t0, e) {
-					if word := rankIn(a); word != "" && !slices.Contains(words, word) {
-						words = append(words, word)
+					if token := rankIn(a); token != "" && !slices.Contains(words, token) {
+						words = append(words, token)
 					}
 				}
 			}
@@ -71,12 +71,12 @@ func TestRun_RefusesAMismatchedWorld(t *testing.T) {
 			r.World = 10
 			r.Peers = append(slices.Clone(r.Peers), "c", "c")
 		},
-		"one host a member": func(r *linkpb.Run) { r.Peers = []string{"a", "b"} },
+		"one peer address per member": func(r *linkpb.Run) { r.Peers = []string{"a", "b"} },
 	} {
-		r := memberOf(1)
+		r := runOfMember(1)
 		corrupt(r)
-		if worldMismatch(memberOf(1), 1, 4) != "" || worldMismatch(r, 1, 4) == "" {
-			t.Errorf("%s: the order %v was not refused, or a good one was", name, r)
+		if worldMismatch(runOfMember(1), 1, 4) != "" || worldMismatch(r, 1, 4) == "" {
+			t.Errorf("%s: the order %v was not refused, or a valid order was", name, r)
 		}
 	}
 }
@@ -95,12 +95,12 @@ func dispatchedRun(t *testing.T, c lane.Config, order *linkpb.Run) (*Machine, *l
 			return m, d.Run
 		}
 	}
-	t.Fatal("the order was not handed on")
+	t.Fatal("the run was not dispatched")
 	return nil, nil
 }
 
-// memberOf returns gangd's order to one member of a gang that has 2 members with 4 GPUs each.
-func memberOf(member uint32) *linkpb.Run {
+// runOfMember returns gangd's order to one member of a gang that has 2 members with 4 GPUs each.
+func runOfMember(member uint32) *linkpb.Run {
 	r := &linkpb.Run{Gang: "sea-1", Attempt: 1, Tenant: "acme", Tier: "production", Member: member, FirstRank: 4 * member, World: 8,
 		Peers: []string{"a", "a", "a", "a", "b", "b", "b", "b"}}
 	if member > 0 {
@@ -110,7 +110,7 @@ func memberOf(member uint32) *linkpb.Run {
 	return r
 }
 
-func laneOf4(processes string) lane.Config {
+func fourGPULane(processes string) lane.Config {
 	return lane.Config{
 		Lane: "l1", Processes: processes, ReadyTimeout: time.Minute,
 		GPUs: []lane.GPU{{Index: 0, UUID: "g0"}, {Index: 1, UUID: "g1"}, {Index: 2, UUID: "g2"}, {Index: 3, UUID: "g3"}},

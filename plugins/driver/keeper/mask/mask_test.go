@@ -76,7 +76,7 @@ func TestStream_MasksTheRestOfASecretAfterAFlush(t *testing.T) {
 	got := stream.Flush(stream.Append(nil, []byte("hf_")))
 	got = stream.Append(got, []byte("token!"))
 	if string(got) != "hf_***!" {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want the rest of the secret masked", got)
 	}
 }
 
@@ -113,9 +113,9 @@ func TestError_KeepsItsKind(t *testing.T) {
 	secrets := New("hunter2")
 	err := secrets.Error(fmt.Errorf("exec /hunter2/run: %w", fs.ErrNotExist))
 	if err.Error() != "exec /***/run: file does not exist" || !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want a masked error that wraps ErrNotExist", err)
 	}
 	if err := secrets.Error(nil); err != nil {
-		t.Errorf("no error became %v", err)
+		t.Errorf("Error(nil) = %v, want nil", err)
 	}
 }
