@@ -27,7 +27,7 @@ func addTestCopy(t *testing.T, spool, name string, bytes int, age time.Duration)
 	must(t, addCopy(spool, name, func(to string) error { return os.Rename(dir, to) }))
 }
 
-func TestCopies_YieldToAgeAndToOtherUsersOfTheDisk(t *testing.T) {
+func TestCopies_AreTrimmedByAgeAndFreeSpace(t *testing.T) {
 	const mib = 1 << 20
 	spool := t.TempDir()
 	mount(t, "tmpfs", spool, "size=20m")
@@ -42,14 +42,14 @@ func TestCopies_YieldToAgeAndToOtherUsersOfTheDisk(t *testing.T) {
 	}{{0, []string{"newer", "older"}}, {9 * mib, []string{"newer"}}, {11 * mib, nil}} {
 		must(t, os.WriteFile(filepath.Join(spool, "other"), make([]byte, c.used), 0o600))
 		trimmer.trim(spool, time.Now())
-		entries, err := os.ReadDir(filepath.Join(spool, copiesName))
+		entries, err := os.ReadDir(filepath.Join(spool, copiesDir))
 		must(t, err)
 		var got []string
 		for _, entry := range entries {
 			got = append(got, entry.Name())
 		}
 		if !slices.Equal(got, c.want) {
-			t.Errorf("beside %d MiB of other files, it keeps %q, want %q", c.used/mib, got, c.want)
+			t.Errorf("with %d MiB of other files, the kept copies are %q, want %q", c.used/mib, got, c.want)
 		}
 	}
 }
