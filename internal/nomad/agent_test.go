@@ -32,8 +32,8 @@ var gpus = []string{"GPU-0", "GPU-1", "GPU-2", "GPU-3"}
 // pluginEnv makes the test binary act as the test node's device plugin.
 const pluginEnv = "GANGD_TEST_DEVICE_PLUGIN"
 
-// shared holds the Nomad agent that the tests share. It is both a server and a client.
-var shared struct {
+// sharedAgent holds the Nomad agent that the tests share. It is both a server and a client.
+var sharedAgent struct {
 	once  sync.Once
 	agent *agent
 	err   error
@@ -45,8 +45,8 @@ func TestMain(m *testing.M) {
 		return
 	}
 	code := m.Run()
-	if shared.agent != nil {
-		shared.agent.remove()
+	if sharedAgent.agent != nil {
+		sharedAgent.agent.remove()
 	}
 	os.Exit(code)
 }
@@ -99,16 +99,16 @@ func nomadAgent(t *testing.T) *agent {
 	if testing.Short() {
 		t.Skip("needs a real Nomad")
 	}
-	shared.once.Do(func() {
-		shared.agent, shared.err = newAgent(true)
-		if shared.err == nil {
-			shared.err = shared.agent.awaitGPUs()
+	sharedAgent.once.Do(func() {
+		sharedAgent.agent, sharedAgent.err = newAgent(true)
+		if sharedAgent.err == nil {
+			sharedAgent.err = sharedAgent.agent.awaitGPUs()
 		}
 	})
-	if shared.err != nil {
-		t.Fatal(shared.err)
+	if sharedAgent.err != nil {
+		t.Fatal(sharedAgent.err)
 	}
-	return shared.agent
+	return sharedAgent.agent
 }
 
 const agentConfig = `
@@ -158,19 +158,19 @@ plugin "raw_exec" {
 plugin "gangd-test-device" {}
 `
 
-// newAgent starts a Nomad server, which is also a client if client is true.
-func newAgent(client bool) (*agent, error) {
-	return startAgent(client, "", "", func(client *api.Client) error {
-		config, _, err := client.Operator().SchedulerGetConfiguration(nil)
+// newAgent starts a Nomad server, which is also a client if withClient is true.
+func newAgent(withClient bool) (*agent, error) {
+	return startAgent(withClient, "", "", func(withClient *api.Client) error {
+		config, _, err := withClient.Operator().SchedulerGetConfiguration(nil)
 		if err == nil && config.SchedulerConfig == nil {
-			err = errors.New("none yet")
+			err = errors.New("no scheduler configuration yet")
 		}
 		return err
 	})
 }
 
-func startAgent(client bool, more, token string, ready func(*api.Client) error) (*agent, error) {
-	bin, err := binary("nomad")
+func startAgent(client bool, extraConfig, token string, ready func(*api.Client) error) (*agent, error) {
+	bin, err := binaryPath("nomad")
 	if err != nil {
 		return nil, err
 	}
@@ -182,7 +182,7 @@ func startAgent(client bool, more, token string, ready func(*api.Client) error) 
 	if err != nil {
 		return nil, err
 	}
-	config := fmt.Sprintf(agentConfig, dir, ports[0], ports[1], ports[2]) + more
+	config := fmt.Sprintf(agentConfig, dir, ports[0], ports[1], ports[2]) + extraConfig
 	if err := os.Mkdir(filepath.Join(dir, "plugins"), 0o755); err != nil {
 		return nil, err
 	}
@@ -211,7 +211,7 @@ func installPlugin(path string) error {
 	return os.WriteFile(path, fmt.Appendf(nil, "#!/bin/sh\n%s=1 exec %s\n", pluginEnv, self), 0o755)
 }
 
-func binary(name string) (string, error) {
+func binaryPath(name string) (string, error) {
 	dir := os.Getenv("GANGD_BIN_DIR")
 	if dir == "" {
 		dir = filepath.Join("..", "..", ".bin")
@@ -250,7 +250,7 @@ func (a *agent) awaitGPUs() error {
 		}
 		node, _, err := client.Nodes().Info(nodes[0].ID, nil)
 		if err == nil && len(node.NodeResources.Devices) < len(gpus) {
-			err = fmt.Errorf("it has %d devices", len(node.NodeResources.Devices))
+			err = fmt.Errorf("the node has only %d devices", len(node.NodeResources.Devices))
 		}
 		return err
 	})
@@ -270,7 +270,7 @@ func (a *agent) await(what string, ready func(*api.Client) error) error {
 		case <-a.done:
 			return fmt.Errorf("the agent exited:\n%s", a.log.String())
 		case <-deadline:
-			return fmt.Errorf("the agent has not %s after %s: %w", what, testTimeout, err)
+			return fmt.Errorf("the agent still lacks %s after %s: %w", what, testTimeout, err)
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
@@ -307,8 +307,8 @@ func unmountBelow(dir string) {
 	}
 }
 
-// open returns a Client for an agent. The Client expects templates to use raw_exec.
-func open(t *testing.T, a *agent) *Client {
+// openClient returns a Client for an agent. The Client expects templates to use raw_exec.
+func openClient(t *testing.T, a *agent) *Client {
 	t.Helper()
 	c, err := Open(Config{
 		Address: a.addr, Token: a.token,
@@ -337,14 +337,14 @@ func eventually(t *testing.T, what string, done func() bool) {
 	for deadline := time.After(testTimeout); !done(); {
 		select {
 		case <-deadline:
-			t.Fatalf("not so after %s: %s", testTimeout, what)
+			t.Fatalf("timed out after %s waiting until %s", testTimeout, what)
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
 }
 
-// template returns a valid template whose task runs a shell script.
-func template(name, script string) *api.Job {
+// newTemplate returns a valid template whose task runs a shell script.
+func newTemplate(name, script string) *api.Job {
 	task := api.NewTask("member", "raw_exec")
 	task.Config = map[string]any{"command": "/bin/sh", "args": []any{"-c", script}}
 	task.Resources = &api.Resources{CPU: new(50), MemoryMB: new(32)}
@@ -378,17 +378,17 @@ func register(t *testing.T, c *Client, job *api.Job) {
 // onlyNode returns the agent's only node.
 func onlyNode(t *testing.T, c *Client) Node {
 	t.Helper()
-	nodes, _, err := c.nodes(t.Context())
+	nodes, _, err := c.listNodes(t.Context())
 	if err != nil || len(nodes) != 1 {
-		t.Fatalf("nodes: %d, %v", len(nodes), err)
+		t.Fatalf("got %d nodes and error %v, want one node", len(nodes), err)
 	}
 	return nodes[0].node()
 }
 
 // openLane opens a lane and purges it at the end of the test.
-func openLane(t *testing.T, c *Client, o LaneRequest) OpenedLane {
+func openLane(t *testing.T, c *Client, req LaneRequest) OpenedLane {
 	t.Helper()
-	opened, err := c.OpenLane(t.Context(), o)
+	opened, err := c.OpenLane(t.Context(), req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -400,10 +400,10 @@ func openLane(t *testing.T, c *Client, o LaneRequest) OpenedLane {
 	return opened
 }
 
-// lane returns a lane's entry in Nomad's lists, or the zero value if there is none.
-func lane(t *testing.T, c *Client, job string) LaneJob {
+// findLane returns a lane's entry in Nomad's lists, or the zero value if there is none.
+func findLane(t *testing.T, c *Client, job string) LaneJob {
 	t.Helper()
-	lanes, _, err := c.lanes(t.Context())
+	lanes, _, err := c.listLanes(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

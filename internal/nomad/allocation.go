@@ -116,7 +116,8 @@ type Child struct {
 	Allocation *Allocation
 	// Blocked is the reason why Nomad cannot place the job. It is empty if the job is not blocked.
 	Blocked string
-	// Mismatch is true if the cause of Blocked is specific to the template.
+	// Mismatch is true if the cause of Blocked is specific to the template, such as a constraint that the node does
+	// not meet. Lanes of other templates may still fit on the node.
 	Mismatch bool
 }
 
@@ -141,26 +142,26 @@ func (l LaneJob) Blocked() string {
 	return ""
 }
 
-// indexes holds, for each list, the Raft index up to which the list is complete.
-type indexes struct{ jobs, allocations, evaluations, nodes, foreign uint64 }
+// listIndexes holds, for each list that was read from Nomad, the Raft index up to which the list is complete.
+type listIndexes struct{ jobs, allocations, evaluations, nodes, foreign uint64 }
 
-// lanes lists all lanes in Nomad, sorted by job ID, and returns the Raft indexes of the lists that it read.
-func (c *Client) lanes(ctx context.Context) (lanes []LaneJob, at indexes, err error) {
-	lanes, at.jobs, err = c.laneJobs(ctx)
+// listLanes lists all lanes in Nomad, sorted by job ID, and returns the Raft indexes of the lists that it read.
+func (c *Client) listLanes(ctx context.Context) (lanes []LaneJob, indexes listIndexes, err error) {
+	lanes, indexes.jobs, err = c.laneJobs(ctx)
 	if err != nil {
-		return nil, at, err
+		return nil, indexes, err
 	}
 	newest, index, err := c.newestAllocations(ctx)
 	if err != nil {
-		return nil, at, err
+		return nil, indexes, err
 	}
-	at.allocations = index
+	indexes.allocations = index
 	// List evaluations after allocations, so that a lane that was placed in between is not reported as blocked.
 	blocked, index, err := c.blockedChildren(ctx)
 	if err != nil {
-		return nil, at, err
+		return nil, indexes, err
 	}
-	at.evaluations = index
+	indexes.evaluations = index
 	for i := range lanes {
 		for j := range lanes[i].Children {
 			child := &lanes[i].Children[j]
@@ -169,7 +170,7 @@ func (c *Client) lanes(ctx context.Context) (lanes []LaneJob, at indexes, err er
 			child.Mismatch = blocked[child.Job].Mismatch
 		}
 	}
-	return lanes, at, nil
+	return lanes, indexes, nil
 }
 
 // LaneJobIDs returns the ID of each lane's parent job.
@@ -182,10 +183,11 @@ func (c *Client) LaneJobIDs(ctx context.Context) (map[gang.LaneID]string, error)
 	return ids, err
 }
 
+// laneJobBuilder lists the jobs of all lanes, without their allocations, and returns the Raft index of the list.
 func (c *Client) laneJobs(ctx context.Context) ([]LaneJob, uint64, error) {
-	var found []laneJobs
+	var found []laneJobBuilder
 	// Nomad sorts the list by ID, so a parent's children directly follow it.
-	index, err := pages(ctx, api.QueryOptions{Prefix: gang.LanePrefix, Filter: notStopped}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
+	index, err := listPages(ctx, api.QueryOptions{Prefix: gang.LanePrefix, Filter: notStopped}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
 		stubs, meta, err := c.api.Jobs().List(opts)
 		for _, stub := range stubs {
 			parent, lane, ok := LaneOf(stub.ID)
@@ -193,7 +195,7 @@ func (c *Client) laneJobs(ctx context.Context) ([]LaneJob, uint64, error) {
 				continue
 			}
 			if len(found) == 0 || found[len(found)-1].Job != parent {
-				found = append(found, laneJobs{LaneJob: LaneJob{Job: parent, Lane: lane}})
+				found = append(found, laneJobBuilder{LaneJob: LaneJob{Job: parent, Lane: lane}})
 			}
 			found[len(found)-1].add(stub)
 		}
@@ -210,37 +212,39 @@ func (c *Client) laneJobs(ctx context.Context) ([]LaneJob, uint64, error) {
 	return lanes, index, nil
 }
 
-// notStopped is a Nomad filter expression that excludes stopped jobs, which include all lanes of the last few hours.
+// notStopped is a Nomad filter expression that excludes stopped jobs. There can be many: Nomad retains the job of
+// every lane that closed in the last few hours.
 const notStopped = `Stop != true`
 
-// laneJobs accumulates one lane's entries from the list of jobs that are not stopped.
-type laneJobs struct {
+// laneJobBuilder accumulates one lane's entries from the list of jobs that are not stopped.
+type laneJobBuilder struct {
 	LaneJob
-	parent     bool // the list contains the parent
+	hasParent  bool // the list contains the parent
 	dispatched int  // the number of children ever dispatched
 }
 
-func (l *laneJobs) add(stub *api.JobListStub) {
+func (l *laneJobBuilder) add(stub *api.JobListStub) {
 	if stub.ID != l.Job {
 		l.Children = append(l.Children, Child{Job: stub.ID})
 		return
 	}
-	l.parent = true
+	l.hasParent = true
 	if stub.JobSummary != nil {
 		l.dispatched = stub.JobSummary.Children.Sum() // the sum includes children that have ended
 	}
 }
 
-func (l *laneJobs) gone() bool {
-	return !l.parent || len(l.Children) < l.dispatched
+func (l *laneJobBuilder) gone() bool {
+	return !l.hasParent || len(l.Children) < l.dispatched
 }
 
 // laneFilter is a Nomad filter expression that selects the allocations or evaluations of lane jobs.
 const laneFilter = `JobID matches "^gangd[.]"`
 
+// newestAllocations returns the newest allocation of each dispatched lane job, keyed by job ID, and the Raft index of the list.
 func (c *Client) newestAllocations(ctx context.Context) (map[string]*Allocation, uint64, error) {
 	newest := make(map[string]*Allocation)
-	index, err := unpaged(ctx, api.QueryOptions{Filter: laneFilter}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
+	index, err := listUnpaged(ctx, api.QueryOptions{Filter: laneFilter}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
 		var page []allocationWire
 		meta, err := c.api.Raw().Query("/v1/allocations", &page, opts)
 		for _, wire := range page {
@@ -257,10 +261,11 @@ func (c *Client) newestAllocations(ctx context.Context) (map[string]*Allocation,
 	return newest, index, nil
 }
 
+// blockedChildren returns why Nomad cannot place each blocked lane job, keyed by job ID, and the Raft index of the list.
 func (c *Client) blockedChildren(ctx context.Context) (map[string]LaneBlocked, uint64, error) {
 	blocked := make(map[string]LaneBlocked)
 	opts := api.QueryOptions{Filter: laneFilter + ` and Status == "blocked"`}
-	index, err := unpaged(ctx, opts, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
+	index, err := listUnpaged(ctx, opts, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
 		var page []evaluationWire
 		meta, err := c.api.Raw().Query("/v1/evaluations", &page, opts)
 		for _, e := range page {

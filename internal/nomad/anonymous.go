@@ -29,11 +29,11 @@ func openAnonymous(conf *api.Config) (*api.Client, error) {
 // a job, and prefers gangd's own. It returns "" if there is none, or if the requests fail, which is how
 // mutual TLS refuses such a client. It only plans a job, which needs the same permission and changes nothing.
 func (c *Client) AnonymousNamespace(ctx context.Context) string {
-	opts, cancel := query(ctx, requestTimeout)
+	opts, cancel := queryOptions(ctx, requestTimeout)
 	defer cancel()
-	namespaces, _, _ := c.anonymous.Namespaces().List(opts) // the namespaces in which it has any permission
-	if own := slices.IndexFunc(namespaces, func(n *api.Namespace) bool { return n.Name == c.namespace }); own > 0 {
-		namespaces[0], namespaces[own] = namespaces[own], namespaces[0]
+	namespaces, _, _ := c.anonymous.Namespaces().List(opts) // lists the namespaces in which the anonymous client has any permission
+	if ownIndex := slices.IndexFunc(namespaces, func(n *api.Namespace) bool { return n.Name == c.namespace }); ownIndex > 0 {
+		namespaces[0], namespaces[ownIndex] = namespaces[ownIndex], namespaces[0]
 	}
 	for _, namespace := range namespaces {
 		plan := new(api.WriteOptions).WithContext(opts.Context())

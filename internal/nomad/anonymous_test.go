@@ -26,13 +26,13 @@ func TestAnonymousNamespace_FollowsTheAnonymousPolicy(t *testing.T) {
 	}
 	t.Cleanup(a.remove)
 	t.Setenv("NOMAD_TOKEN", management)
-	c := open(t, a)
+	c := openClient(t, a)
 	restricted := &api.Namespace{Name: "a-team", Capabilities: &api.NamespaceCapabilities{EnabledTaskDrivers: []string{"docker"}}}
 	if _, err := c.api.Namespaces().Register(restricted, nil); err != nil {
 		t.Fatal(err)
 	}
 	if got := c.AnonymousNamespace(t.Context()); got != "" {
-		t.Errorf("without an anonymous policy: got %q", got)
+		t.Errorf("without an anonymous policy: got namespace %q, want none", got)
 	}
 	for rules, want := range map[string]string{
 		`namespace "*" { policy = "read" }`:                    "",
@@ -51,7 +51,7 @@ func TestAnonymousNamespace_FollowsTheAnonymousPolicy(t *testing.T) {
 	}
 }
 
-func TestAnonymousNamespace_WithoutACLsUnlessTLSIsMutual(t *testing.T) {
+func TestAnonymousNamespace_WithoutACLsOnlyMutualTLSRefuses(t *testing.T) {
 	backend, err := url.Parse(nomadAgent(t).addr)
 	if err != nil {
 		t.Fatal(err)
@@ -65,7 +65,7 @@ func TestAnonymousNamespace_WithoutACLsUnlessTLSIsMutual(t *testing.T) {
 		front.TLS = &tls.Config{ClientAuth: clientAuth}
 		front.StartTLS()
 		t.Cleanup(front.Close)
-		c := open(t, &agent{addr: front.URL})
+		c := openClient(t, &agent{addr: front.URL})
 		if _, _, err := c.api.Namespaces().List(nil); err != nil {
 			t.Fatalf("%s: the agent cannot connect: %v", clientAuth, err)
 		}

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// blockedListGap is the minimum time between two requests for the list of blocked evaluations.
-	blockedListGap = 3 * time.Second
+	// blockedListInterval is the minimum time between two requests for the list of blocked evaluations.
+	blockedListInterval = 3 * time.Second
 	// maxBlockedJobs limits how many blocked evaluations are examined, highest priority first.
 	maxBlockedJobs = 100
 )
@@ -49,7 +49,7 @@ type blockedWatcher struct {
 func (c *Client) watchBlocked(ctx context.Context) *blockedWatcher {
 	w := &blockedWatcher{changed: make(chan struct{}, 1), lists: make(chan JobsBlocked)}
 	go func() {
-		for hadBlocked := false; retry.Sleep(ctx, blockedListGap) == nil; {
+		for hadBlocked := false; retry.Sleep(ctx, blockedListInterval) == nil; {
 			groups, err := c.blockedGroups(ctx)
 			if err != nil && ctx.Err() == nil {
 				c.log.Warn("failed to list blocked jobs; will retry", "error", err)
@@ -78,10 +78,10 @@ func (w *blockedWatcher) observe(b batch) {
 }
 
 func (c *Client) blockedGroups(ctx context.Context) (groups []BlockedGroup, err error) {
-	opts, cancel := query(ctx, listTimeout)
+	opts, cancel := queryOptions(ctx, listTimeout)
 	defer cancel()
-	// This parameter is much cheaper for Nomad than a filter expression.
-	opts.Namespace = c.scope()
+	// The status parameter is much cheaper for Nomad than a filter expression.
+	opts.Namespace = c.trackedNamespace()
 	opts.Params = map[string]string{"status": evaluationBlocked}
 	evaluations, _, err := c.api.Evaluations().List(opts)
 	if err != nil {
@@ -93,7 +93,7 @@ func (c *Client) blockedGroups(ctx context.Context) (groups []BlockedGroup, err 
 	})
 	slices.SortStableFunc(evaluations, func(a, b *api.Evaluation) int { return cmp.Compare(b.Priority, a.Priority) })
 	for _, e := range evaluations[:min(len(evaluations), maxBlockedJobs)] {
-		found, err := c.groupsOf(ctx, e)
+		found, err := c.blockedGroupsOf(ctx, e)
 		if err != nil && !isNotFound(err) {
 			return nil, fmt.Errorf("read blocked job %s: %w", e.JobID, err)
 		}
@@ -102,15 +102,17 @@ func (c *Client) blockedGroups(ctx context.Context) (groups []BlockedGroup, err 
 	return groups, nil
 }
 
-func (c *Client) groupsOf(ctx context.Context, e *api.Evaluation) (groups []BlockedGroup, err error) {
-	opts, cancel := query(ctx, requestTimeout)
+// blockedGroupsOf returns the task groups that a blocked evaluation failed to place. It returns none if the job was stopped.
+func (c *Client) blockedGroupsOf(ctx context.Context, e *api.Evaluation) (groups []BlockedGroup, err error) {
+	opts, cancel := queryOptions(ctx, requestTimeout)
 	defer cancel()
 	opts.Namespace = e.Namespace
 	job, _, err := c.api.Jobs().Info(e.JobID, opts)
 	if err != nil || value(job.Stop) {
 		return nil, err
 	}
-	// An evaluation that blocks again keeps its first counts; the summary is current.
+	// Take the number of queued allocations from the job's summary. The evaluation's own counts can be stale, because
+	// they do not change when it blocks again.
 	summary, _, err := c.api.Jobs().Summary(e.JobID, opts)
 	if err != nil {
 		return nil, err
@@ -137,7 +139,7 @@ func (c *Client) groupsOf(ctx context.Context, e *api.Evaluation) (groups []Bloc
 func blockedGroup(job *api.Job, group *api.TaskGroup) BlockedGroup {
 	b := BlockedGroup{Namespace: value(job.Namespace), Job: value(job.ID), Requirements: requirements(job, group)}
 	for _, task := range group.Tasks {
-		n := need(task.Resources)
+		n := needOf(task.Resources)
 		b.Need.CPUMHz += n.CPUMHz
 		b.Need.Cores += n.Cores
 		b.Need.MemoryMiB += n.MemoryMiB

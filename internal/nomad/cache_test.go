@@ -40,22 +40,22 @@ func TestNodes_ReadsOnlyChangedNodes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := c.nodes(t.Context()); err != nil {
+	if _, _, err := c.listNodes(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	mu.Lock()
 	read = nil
 	versions = map[string]uint64{"same": 1, "changed": 2, "streamed": 2, "new": 2}
 	mu.Unlock()
-	tr := &translator{nodes: map[string]uint64{}, withGPUs: map[string]Node{}, others: newForeignUsage("default"), cache: &c.knownNodes}
+	tr := &translator{nodes: map[string]uint64{}, withGPUs: map[string]Node{}, foreign: newForeignUsage("default"), cache: &c.knownNodes}
 	tr.nodeEvent(rawEvent{}, &nodeWire{ID: "streamed", ModifyIndex: 2})
 
-	nodes, _, err := c.nodes(t.Context())
+	nodes, _, err := c.listNodes(t.Context())
 	mu.Lock()
 	defer mu.Unlock()
 	slices.Sort(read)
 	if err != nil || len(nodes) != len(versions) || !slices.Equal(read, []string{"changed", "new"}) {
-		t.Errorf("got %d nodes by reading %v: %v", len(nodes), read, err)
+		t.Errorf("got %d nodes by reading %v (error %v), want all nodes by reading only the changed and the new one", len(nodes), read, err)
 	}
 	for _, n := range nodes {
 		if n.ModifyIndex != versions[n.ID] {
@@ -64,8 +64,8 @@ func TestNodes_ReadsOnlyChangedNodes(t *testing.T) {
 	}
 }
 
-// readsVersion returns a fake template read that returns version and err after a delay in virtual time.
-func readsVersion(version uint64, delay time.Duration, err error) func(context.Context, string) (Template, error) {
+// fakeRead returns a fake template read that returns version and err after a delay in virtual time.
+func fakeRead(version uint64, delay time.Duration, err error) func(context.Context, string) (Template, error) {
 	return func(context.Context, string) (Template, error) {
 		time.Sleep(delay)
 		return Template{Version: version}, err
@@ -87,25 +87,25 @@ func TestTemplateCache_FallsBackOnlyForAnUnchangedTemplate(t *testing.T) {
 			time.AfterFunc(templateReadWait/2, func() { c.observe(changed("t")) })
 		}, time.Second, 2},
 		"changed during an earlier read": {func(c *templateCache, _ func()) {
-			_, _ = c.get(context.Background(), "t", readsVersion(1, time.Second, nil))
+			_, _ = c.get(context.Background(), "t", fakeRead(1, time.Second, nil))
 			c.observe(changed("t"))
 			time.Sleep(2 * time.Second)
 		}, time.Second, 2},
 		"read failed": {func(c *templateCache, _ func()) {
-			_, _ = c.get(context.Background(), "t", readsVersion(0, 0, errors.New("purged")))
+			_, _ = c.get(context.Background(), "t", fakeRead(0, 0, errors.New("purged")))
 		}, time.Second, 2},
 		"no stream": {func(c *templateCache, endStream func()) {
 			endStream()
-			_, _ = c.get(context.Background(), "t", readsVersion(1, 0, nil))
+			_, _ = c.get(context.Background(), "t", fakeRead(1, 0, nil))
 		}, time.Second, 2},
 		"too old": {func(*templateCache, func()) { time.Sleep(templateMaxAge) }, time.Second, 2},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			cache := new(templateCache)
-			endStream := cache.follow()
-			_, _ = cache.get(t.Context(), "t", readsVersion(1, 0, nil))
+			endStream := cache.enable()
+			_, _ = cache.get(t.Context(), "t", fakeRead(1, 0, nil))
 			c.meanwhile(cache, endStream)
-			if got, err := cache.get(t.Context(), "t", readsVersion(2, c.delay, nil)); err != nil || got.Version != c.want {
+			if got, err := cache.get(t.Context(), "t", fakeRead(2, c.delay, nil)); err != nil || got.Version != c.want {
 				t.Errorf("%s: version %d, want %d: %v", name, got.Version, c.want, err)
 			}
 			time.Sleep(time.Minute) // let abandoned reads finish
@@ -116,18 +116,18 @@ func TestTemplateCache_FallsBackOnlyForAnUnchangedTemplate(t *testing.T) {
 func TestTemplateCache_OneOverdueReadAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cache := new(templateCache)
-		defer cache.follow()()
-		_, _ = cache.get(t.Context(), "t", readsVersion(1, 0, nil))
+		defer cache.enable()()
+		_, _ = cache.get(t.Context(), "t", fakeRead(1, 0, nil))
 		var reads atomic.Int32
 		for range 100 {
 			_, _ = cache.get(t.Context(), "t", func(ctx context.Context, name string) (Template, error) {
 				reads.Add(1)
-				return readsVersion(1, time.Second, nil)(ctx, name)
+				return fakeRead(1, time.Second, nil)(ctx, name)
 			})
 		}
 		time.Sleep(time.Minute)
 		if reads.Load() != 1 {
-			t.Errorf("%d reads", reads.Load())
+			t.Errorf("got %d reads, want 1", reads.Load())
 		}
 	})
 }
@@ -135,23 +135,23 @@ func TestTemplateCache_OneOverdueReadAtATime(t *testing.T) {
 func TestTemplateCache_BacksOffFromASlowNomad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cache := new(templateCache)
-		defer cache.follow()()
-		_, _ = cache.get(t.Context(), "t", readsVersion(1, 0, nil))
+		defer cache.enable()()
+		_, _ = cache.get(t.Context(), "t", fakeRead(1, 0, nil))
 		waited := 0
 		for range 100 { // ten per second
 			started := time.Now()
-			_, _ = cache.get(t.Context(), "t", readsVersion(1, 2*templateReadWait, nil))
+			_, _ = cache.get(t.Context(), "t", fakeRead(1, 2*templateReadWait, nil))
 			if time.Since(started) > 0 {
 				waited++
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
 		if waited > 11 {
-			t.Errorf("%d callers in ten seconds waited for Nomad", waited)
+			t.Errorf("%d callers in ten seconds waited for Nomad, want at most 11", waited)
 		}
 		time.Sleep(templateBackoff)
-		if got, _ := cache.get(t.Context(), "t", readsVersion(2, 0, nil)); got.Version != 2 {
-			t.Errorf("Nomad is fast again, and the version is %d", got.Version)
+		if got, _ := cache.get(t.Context(), "t", fakeRead(2, 0, nil)); got.Version != 2 {
+			t.Errorf("got version %d after the backoff, want 2", got.Version)
 		}
 	})
 }

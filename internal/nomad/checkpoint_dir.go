@@ -4,7 +4,7 @@ import "context"
 
 // CheckpointDir returns a template's current checkpoint_dir, or "" if it has none or cannot be read.
 func (c *Client) CheckpointDir(ctx context.Context, template string) string {
-	job, err := c.template(ctx, template, 0)
+	job, err := c.readTemplate(ctx, template, 0)
 	if err != nil {
 		return ""
 	}

@@ -44,17 +44,17 @@ type Client struct {
 	driver string
 	// namespace is the namespace of templates and lanes.
 	namespace string
-	// narrowed is true if the token may read allocations only in namespace.
-	narrowed atomic.Bool
+	// ownNamespaceOnly is true if the token may read allocations only in namespace.
+	ownNamespaceOnly atomic.Bool
 	// watchFailing is true from a failure of Watch until its next Resync.
 	watchFailing atomic.Bool
 	// pool is Config.NodePool.
 	pool     string
 	agentURL string
 	// sharedNodes holds the IDs of the nodes on which Watch saw a shared device group.
-	sharedNodes sync.Map
-	knownNodes  nodeCache
-	recent      templateCache
+	sharedNodes   sync.Map
+	knownNodes    nodeCache
+	templateCache templateCache
 	// reconcileEvery is reconcileInterval, except in tests.
 	reconcileEvery time.Duration
 }
@@ -62,9 +62,9 @@ type Client struct {
 // Open returns a Client. It sends no request.
 func Open(cfg Config) (*Client, error) {
 	conf := api.DefaultConfig()
-	override(&conf.Address, cfg.Address)
-	override(&conf.Namespace, cfg.Namespace)
-	override(&conf.SecretID, cfg.Token)
+	setIfNotEmpty(&conf.Address, cfg.Address)
+	setIfNotEmpty(&conf.Namespace, cfg.Namespace)
+	setIfNotEmpty(&conf.SecretID, cfg.Token)
 	var err error
 	conf.HttpClient, err = newHTTPClient(conf)
 	if err != nil {
@@ -96,19 +96,20 @@ func (c *Client) Uncached() *Client {
 	}
 }
 
-func override(field *string, value string) {
+func setIfNotEmpty(field *string, value string) {
 	if value != "" {
 		*field = value
 	}
 }
 
-// query returns options for a read that is canceled with ctx or after d. They never allow a stale read.
-func query(ctx context.Context, d time.Duration) (*api.QueryOptions, context.CancelFunc) {
-	ctx, cancel := context.WithTimeout(ctx, d)
+// queryOptions returns options for a read that is canceled with ctx or after timeout. They never allow a stale read.
+func queryOptions(ctx context.Context, timeout time.Duration) (*api.QueryOptions, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	return new(api.QueryOptions).WithContext(ctx), cancel
 }
 
-func write(ctx context.Context) (*api.WriteOptions, context.CancelFunc) {
+// writeOptions returns options for a write that is canceled with ctx or after requestTimeout.
+func writeOptions(ctx context.Context) (*api.WriteOptions, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	return new(api.WriteOptions).WithContext(ctx), cancel
 }
@@ -118,10 +119,10 @@ func isNotFound(err error) bool {
 	return errors.As(err, &response) && response.StatusCode() == http.StatusNotFound
 }
 
-// unpaged reads a list of allocations or evaluations with one request. Nomad
-// before 1.10.2 compares their page tokens, which start with a Raft index, as
-// text, and so repeats or skips entries (hashicorp/nomad#25435).
-func unpaged(ctx context.Context, opts api.QueryOptions, fetch func(*api.QueryOptions) (*api.QueryMeta, error)) (index uint64, err error) {
+// listUnpaged reads a list of allocations or evaluations with one request, and returns its Raft index. These lists
+// cannot be paged: their page tokens start with a Raft index, but Nomad before 1.10.2 compares them as text, and so
+// repeats or skips entries (hashicorp/nomad#25435).
+func listUnpaged(ctx context.Context, opts api.QueryOptions, fetch func(*api.QueryOptions) (*api.QueryMeta, error)) (index uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	meta, err := fetch(opts.WithContext(ctx))
@@ -131,8 +132,8 @@ func unpaged(ctx context.Context, opts api.QueryOptions, fetch func(*api.QueryOp
 	return meta.LastIndex, nil
 }
 
-// pages calls fetch for each page of a list, and returns the Raft index of the first page.
-func pages(ctx context.Context, opts api.QueryOptions, fetch func(*api.QueryOptions) (*api.QueryMeta, error)) (index uint64, err error) {
+// listPages calls fetch for each page of a list, and returns the Raft index of the first page.
+func listPages(ctx context.Context, opts api.QueryOptions, fetch func(*api.QueryOptions) (*api.QueryMeta, error)) (index uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	opts.PerPage = pageSize

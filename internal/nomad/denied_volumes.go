@@ -20,34 +20,38 @@ var (
 	ErrGangVolumeDenied = errors.New("gangd's Nomad token may not mount the gang's volumes: an operator must add a host_volume block for each to its policy")
 )
 
-// blameVolumes reports whether the template's or the gang's volumes made Nomad deny a registration, by wrapping err.
-// It removes the gang's volumes from job. The token is known to be valid, because it has just read the template.
-func (c *Client) blameVolumes(ctx context.Context, job *api.Job, err error) error {
+// wrapVolumeDenial explains err, the error from registering job. If Nomad denied a job with volumes, it wraps err in
+// ErrVolumeDenied or ErrGangVolumeDenied, depending on whether the template's or the gang's volumes are the cause. It
+// removes the gang's volumes from job.
+//
+// An invalid token cannot be the cause, because the same token has just read the template.
+func (c *Client) wrapVolumeDenial(ctx context.Context, job *api.Job, err error) error {
 	group := job.TaskGroups[0]
-	all := len(group.Volumes)
-	if !isDenied(err) || all == 0 {
+	volumeCount := len(group.Volumes)
+	if !isDenied(err) || volumeCount == 0 {
 		return err
 	}
 	maps.DeleteFunc(group.Volumes, func(label string, _ *api.VolumeRequest) bool { return strings.HasPrefix(label, labelPrefix) })
 	switch len(group.Volumes) {
-	case all:
+	case volumeCount:
 		return fmt.Errorf("%w (%w)", ErrVolumeDenied, err)
 	case 0:
 		return fmt.Errorf("%w (%w)", ErrGangVolumeDenied, err)
 	}
 	task := group.Tasks[0]
 	task.VolumeMounts = slices.DeleteFunc(task.VolumeMounts, func(m *api.VolumeMount) bool { return strings.HasPrefix(value(m.Volume), labelPrefix) })
-	// Nomad does not name the denied volume. It checks permissions before the index, and no job
-	// has this index, so the request tests the template's volumes and stores nothing.
-	opts, cancel := write(ctx)
+	// Nomad does not name the denied volume, so register the job again with only the template's volumes. The request
+	// stores nothing, because it requires a modify index that no job has. Nomad checks permissions before that index.
+	opts, cancel := writeOptions(ctx)
 	defer cancel()
-	switch _, _, probe := c.api.Jobs().EnforceRegister(job, math.MaxInt64, opts); {
-	case isDenied(probe):
+	_, _, probeErr := c.api.Jobs().EnforceRegister(job, math.MaxInt64, opts)
+	switch {
+	case isDenied(probeErr):
 		return fmt.Errorf("%w (%w)", ErrVolumeDenied, err)
-	case probe != nil && strings.Contains(probe.Error(), api.RegisterEnforceIndexErrPrefix):
+	case probeErr != nil && strings.Contains(probeErr.Error(), api.RegisterEnforceIndexErrPrefix):
 		return fmt.Errorf("%w (%w)", ErrGangVolumeDenied, err)
 	default:
-		return errors.Join(err, probe)
+		return errors.Join(err, probeErr)
 	}
 }
 

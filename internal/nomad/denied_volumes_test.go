@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/nomad/api"
 )
 
-func TestBlameVolumes_DistinguishesTemplateFromGang(t *testing.T) {
+func TestWrapVolumeDenial_DistinguishesTemplateFromGang(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var request api.JobRegisterRequest
 		_ = json.NewDecoder(r.Body).Decode(&request)
@@ -26,7 +26,7 @@ func TestBlameVolumes_DistinguishesTemplateFromGang(t *testing.T) {
 		http.Error(w, api.RegisterEnforceIndexErrPrefix, http.StatusInternalServerError)
 	}))
 	defer server.Close()
-	c := open(t, &agent{addr: server.URL})
+	c := openClient(t, &agent{addr: server.URL})
 	for _, tc := range []struct {
 		template, gang string
 		want           error
@@ -43,8 +43,8 @@ func TestBlameVolumes_DistinguishesTemplateFromGang(t *testing.T) {
 			}
 		}
 		job := &api.Job{TaskGroups: []*api.TaskGroup{group}}
-		if err := c.blameVolumes(t.Context(), job, c.registerLane(t.Context(), job)); !errors.Is(err, tc.want) {
-			t.Errorf("template %q, gang %q: got %v", tc.template, tc.gang, err)
+		if err := c.wrapVolumeDenial(t.Context(), job, c.registerLane(t.Context(), job)); !errors.Is(err, tc.want) {
+			t.Errorf("template's volume %q, gang's volume %q: got the wrong error: %v", tc.template, tc.gang, err)
 		}
 	}
 }

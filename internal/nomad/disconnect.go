@@ -14,10 +14,9 @@ const laneLostAfter = 365 * 24 * time.Hour
 
 // registerLane registers a new pinned parent whose allocation outlives missed heartbeats.
 //
-// Nomad before 1.8 ignores the disconnect block, and Nomad since 1.10 ignores
-// max_client_disconnect, so both are sent. Only the versions between reject
-// that, and have no error code for it. Nothing is cached, because Nomad may be
-// upgraded at any time.
+// Nomad before 1.8 ignores the disconnect block, and Nomad since 1.10 ignores max_client_disconnect, so registerLane
+// sends both. The versions in between reject the combination, which only their error text reveals. It then retries
+// with the disconnect block alone. The outcome is not cached, because Nomad may be upgraded at any time.
 func (c *Client) registerLane(ctx context.Context, parent *api.Job) error {
 	group := parent.TaskGroups[0]
 	group.Disconnect = &api.DisconnectStrategy{
@@ -26,7 +25,7 @@ func (c *Client) registerLane(ctx context.Context, parent *api.Job) error {
 	register := func(legacy *time.Duration) error {
 		//lint:ignore SA1019 Nomad before 1.8 has no disconnect block.
 		group.MaxClientDisconnect = legacy
-		opts, cancel := write(ctx)
+		opts, cancel := writeOptions(ctx)
 		defer cancel()
 		// Index 0 means that the job must not exist.
 		_, _, err := c.api.Jobs().EnforceRegister(parent, 0, opts)

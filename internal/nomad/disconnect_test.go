@@ -48,7 +48,7 @@ func awaitLeftover(t *testing.T, c *Client, want Leftover) {
 	eventually(t, fmt.Sprintf("%+v is listed", want), func() bool {
 		found, err := c.Leftovers(t.Context(), func(gang.LaneID) bool { return true })
 		if err != nil || slices.ContainsFunc(found, func(l Leftover) bool { return l.Lane == "kept" }) {
-			t.Fatalf("got %+v, %v", found, err)
+			t.Fatalf("Leftovers = %+v, %v; want no error, and the kept lane not listed", found, err)
 		}
 		return slices.Contains(found, want)
 	})
@@ -56,31 +56,31 @@ func awaitLeftover(t *testing.T, c *Client, want Leftover) {
 
 func TestOpenLane_SurvivesMissedHeartbeats(t *testing.T) {
 	server, client := serverAndClient(t)
-	c := open(t, server)
+	c := openClient(t, server)
 	dir := t.TempDir()
-	register(t, c, template("away", fmt.Sprintf("cd %s && echo $$ > $NOMAD_META_gangd_lane.part && mv $NOMAD_META_gangd_lane.part $NOMAD_META_gangd_lane && exec sleep 600", dir)))
+	register(t, c, newTemplate("away", fmt.Sprintf("cd %s && echo $$ > $NOMAD_META_gangd_lane.part && mv $NOMAD_META_gangd_lane.part $NOMAD_META_gangd_lane && exec sleep 600", dir)))
 	lanes := make(map[string]OpenedLane)
 	pids := make(map[string]int)
-	reaches := func(name, status string) {
+	awaitStatus := func(name, status string) {
 		t.Helper()
 		eventually(t, name+" is "+status, func() bool {
-			l := lane(t, c, lanes[name].Job)
+			l := findLane(t, c, lanes[name].Job)
 			return len(l.Children) == 1 && l.Children[0].Allocation != nil && l.Children[0].Allocation.ClientStatus == status
 		})
 	}
 	for i, name := range []string{"kept", "stopped", "collected"} {
 		lanes[name] = openLane(t, c, LaneRequest{Lane: gang.LaneID(name), Template: "away", Node: onlyNode(t, c).ID, UUIDs: gpus[i : i+1]})
-		reaches(name, api.AllocClientStatusRunning)
+		awaitStatus(name, api.AllocClientStatusRunning)
 		pids[name], _ = strconv.Atoi(strings.TrimSpace(readFile(t, filepath.Join(dir, name))))
 	}
 
 	client.cmd.Process.Signal(syscall.SIGSTOP)
 	defer client.cmd.Process.Signal(syscall.SIGCONT)
 	for name := range lanes {
-		reaches(name, api.AllocClientStatusUnknown)
+		awaitStatus(name, api.AllocClientStatusUnknown)
 	}
-	if l := lane(t, c, lanes["kept"].Job); l.Gone || l.Blocked() != "" || l.Children[0].Allocation.Ended() || onlyNode(t, c).Status != NodeDown {
-		t.Errorf("while disconnected: lane %+v, node %s", l, onlyNode(t, c).Status)
+	if l := findLane(t, c, lanes["kept"].Job); l.Gone || l.Blocked() != "" || l.Children[0].Allocation.Ended() || onlyNode(t, c).Status != NodeDown {
+		t.Errorf("while disconnected: got lane %+v and node status %s, want a live lane on a down node", l, onlyNode(t, c).Status)
 	}
 	for _, name := range []string{"stopped", "collected"} {
 		if err := c.PurgeLane(t.Context(), lanes[name].Job); err != nil {
@@ -96,7 +96,7 @@ func TestOpenLane_SurvivesMissedHeartbeats(t *testing.T) {
 	}
 
 	client.cmd.Process.Signal(syscall.SIGCONT)
-	reaches("kept", api.AllocClientStatusRunning)
+	awaitStatus("kept", api.AllocClientStatusRunning)
 	for _, name := range []string{"stopped", "collected"} {
 		eventually(t, name+" has exited", func() bool { return syscall.Kill(pids[name], 0) != nil })
 	}
@@ -104,7 +104,7 @@ func TestOpenLane_SurvivesMissedHeartbeats(t *testing.T) {
 	if err := c.PurgeLeftover(t.Context(), lanes["stopped"].Child); err != nil {
 		t.Fatal(err)
 	}
-	if _, exists, err := c.info(t.Context(), lanes["stopped"].Child); exists || err != nil {
+	if _, exists, err := c.readJob(t.Context(), lanes["stopped"].Child); exists || err != nil {
 		t.Errorf("the leftover job still exists: %v", err)
 	}
 	eventually(t, "the node is ready, and Nomad has evaluated its return", func() bool {
@@ -126,7 +126,7 @@ func TestOpenLane_SurvivesMissedHeartbeats(t *testing.T) {
 	})
 }
 
-func TestRegisterLane_BothSettingsRejected(t *testing.T) {
+func TestRegisterLane_RetriesWithoutMaxClientDisconnect(t *testing.T) {
 	var accepted map[string]any
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var request struct {
@@ -141,7 +141,7 @@ func TestRegisterLane_BothSettingsRejected(t *testing.T) {
 		fmt.Fprint(w, "{}")
 	}))
 	defer server.Close()
-	if err := open(t, &agent{addr: server.URL}).registerLane(t.Context(), template("t", "true")); err != nil || accepted["Disconnect"] == nil {
-		t.Errorf("error %v, registered %v", err, accepted)
+	if err := openClient(t, &agent{addr: server.URL}).registerLane(t.Context(), newTemplate("t", "true")); err != nil || accepted["Disconnect"] == nil {
+		t.Errorf("got error %v and the registered group %v, want a group with a disconnect block", err, accepted)
 	}
 }

@@ -45,17 +45,18 @@ func (e *evaluationWire) unplaced() bool {
 }
 
 // mismatch reports whether the failure is specific to the template, and so implies nothing about the node's free
-// capacity for other lanes. Only the pinned node can be exhausted.
+// capacity for other lanes. Any exhausted resource is on the pinned node, because the pin filters out all other
+// nodes.
 func (e *evaluationWire) mismatch() bool {
-	common := func(text string, prefixes ...string) bool {
+	hasAnyPrefix := func(text string, prefixes ...string) bool {
 		return slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(text, p) })
 	}
 	for _, m := range e.FailedTGAllocs {
 		for dimension := range m.DimensionExhausted {
-			return !common(dimension, "cpu", "cores", "memory", "device", "max allocation")
+			return !hasAnyPrefix(dimension, "cpu", "cores", "memory", "device", "max allocation")
 		}
 		for filter := range m.ConstraintFiltered {
-			if !common(filter, "${node.unique.id} = ", "missing devices", "missing drivers", "computed class") {
+			if !hasAnyPrefix(filter, "${node.unique.id} = ", "missing devices", "missing drivers", "computed class") {
 				return true
 			}
 		}
@@ -70,10 +71,10 @@ func (e *evaluationWire) reason() string {
 	}
 	// A lane has one group.
 	group := slices.Min(slices.Collect(maps.Keys(e.FailedTGAllocs)))
-	return "Nomad cannot place it: " + e.FailedTGAllocs[group].sentence()
+	return "Nomad cannot place it: " + e.FailedTGAllocs[group].describe()
 }
 
-func (m metricWire) sentence() string {
+func (m metricWire) describe() string {
 	if m.NodesEvaluated == 0 {
 		if m.NodesInPool == 0 {
 			return "no node is in the template's node pool and datacenters"
@@ -81,19 +82,19 @@ func (m metricWire) sentence() string {
 		return fmt.Sprintf("none of the %d nodes in the pool is ready and eligible", m.NodesInPool)
 	}
 	parts := []string{fmt.Sprintf("%d nodes evaluated", m.NodesEvaluated)}
-	parts = append(parts, counts("filtered by constraint %q", m.ConstraintFiltered)...)
-	parts = append(parts, counts("filtered by class %q", m.ClassFiltered)...)
-	parts = append(parts, counts("exhausted (%s)", m.DimensionExhausted)...)
+	parts = append(parts, formatCounts("filtered by constraint %q", m.ConstraintFiltered)...)
+	parts = append(parts, formatCounts("filtered by class %q", m.ClassFiltered)...)
+	parts = append(parts, formatCounts("exhausted (%s)", m.DimensionExhausted)...)
 	for _, quota := range m.QuotaExhausted {
 		parts = append(parts, fmt.Sprintf("quota %s exhausted", quota))
 	}
 	return strings.Join(parts, ", ")
 }
 
-func counts(format string, by map[string]int) []string {
+func formatCounts(format string, counts map[string]int) []string {
 	var parts []string
-	for _, what := range slices.Sorted(maps.Keys(by)) {
-		parts = append(parts, fmt.Sprintf("%d "+format, by[what], what))
+	for _, reason := range slices.Sorted(maps.Keys(counts)) {
+		parts = append(parts, fmt.Sprintf("%d "+format, counts[reason], reason))
 	}
 	return parts
 }

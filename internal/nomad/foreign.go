@@ -13,15 +13,16 @@ import (
 	"github.com/hashicorp/nomad/api"
 )
 
-// Foreign holds the resources of a node that are used by foreign allocations. Those are the allocations of other
-// jobs, in every namespace that gangd's token may read, and the stuck allocations of closed lanes.
+// Foreign holds the resources of a node that are used by foreign allocations. A foreign allocation belongs to a job
+// that is not a lane, in any namespace that gangd's token may read. The allocation of a closed lane counts as foreign
+// too if Nomad never reports its end (see foreignWire.stuck).
 type Foreign struct {
 	CPUMHz, MemoryMiB int
 	// Devices maps the ID of each used device to the job that uses it. It is nil if no device is used.
 	Devices map[string]string
-	// Occupied is true if a foreign allocation, other than a stuck lane's, uses a device or belongs to a job that is
-	// not a system job. Events lack the job type, so a new allocation without a device counts only from the next
-	// list.
+	// Occupied is true if a foreign allocation uses a device, or belongs to a job that is not a system job. The stuck
+	// allocation of a closed lane does not count. Nomad's events lack the job type, so a new allocation without a
+	// device counts only once the allocations have been listed again.
 	Occupied bool
 }
 
@@ -30,7 +31,7 @@ const (
 	allNamespaces = "*"
 	// maxForeign limits the number of foreign allocations that are tracked.
 	maxForeign = 1 << 20
-	// stuckAfter exceeds the time that Nomad normally takes to report the end of a stopped lane.
+	// stuckAfter is how long a stopped lane may keep running before it counts as stuck. Nomad normally reports its end sooner.
 	stuckAfter = time.Minute
 	// foreignFilter is a Nomad filter expression that excludes terminal allocations, which hold no resources.
 	foreignFilter = `ClientStatus != "complete" and ClientStatus != "failed" and ClientStatus != "lost"`
@@ -43,7 +44,7 @@ type foreignWire struct {
 	DesiredStatus                string
 	ModifyTime                   int64 // in Unix nanoseconds
 	AllocatedResources           *struct {
-		Tasks          map[string]taskUse
+		Tasks          map[string]taskResourcesWire
 		TaskLifecycles map[string]*struct {
 			Hook    string
 			Sidecar bool
@@ -51,19 +52,19 @@ type foreignWire struct {
 	}
 }
 
-type taskUse struct {
+type taskResourcesWire struct {
 	Cpu     struct{ CpuShares int }
 	Memory  struct{ MemoryMB int }
 	Devices []struct{ DeviceIDs []string }
 }
 
-// uses returns the CPU and memory that Nomad reserves for the allocation. Tasks that never run at the same time share
-// their reservation, as in AllocatedResources.Comparable in Nomad's nomad/structs.
-func (w *foreignWire) uses() (cpuMHz, memoryMiB int) {
+// reservedResources returns the CPU and memory that Nomad reserves for the allocation. Tasks that never run at the
+// same time share their reservation, as in AllocatedResources.Comparable in Nomad's nomad/structs.
+func (w *foreignWire) reservedResources() (cpuMHz, memoryMiB int) {
 	if w.AllocatedResources == nil {
 		return 0, 0
 	}
-	var prestart, main, poststop, sidecar taskUse
+	var prestart, main, poststop, sidecar taskResourcesWire
 	for name, task := range w.AllocatedResources.Tasks {
 		into := &main
 		if lifecycle := w.AllocatedResources.TaskLifecycles[name]; lifecycle != nil {
@@ -105,13 +106,13 @@ func (w *foreignWire) stuck() bool {
 // foreignUsage tracks the resources that foreign allocations use, in a few machine words per allocation. Each entry
 // of nodes is the sum of the entries of allocations that point to it.
 type foreignUsage struct {
-	// home is the namespace of the lanes.
-	home string
+	// ownNamespace is the namespace of gangd's lanes.
+	ownNamespace string
 	// allocations holds the node and the resources of each tracked allocation.
 	allocations map[allocationID]allocationUsage
 	nodes       map[string]*nodeUsage
-	// full is true if allocations were ignored because of maxForeign.
-	full bool
+	// overflowed is true if allocations were ignored because of maxForeign.
+	overflowed bool
 }
 
 // allocationID is the UUID of an allocation.
@@ -127,7 +128,7 @@ type allocationUsage struct {
 type nodeUsage struct {
 	node              string
 	allocations       int
-	occupants         int // allocations that make it Occupied
+	occupants         int // the number of allocations that make the node count as Foreign.Occupied
 	cpuMHz, memoryMiB int
 	devices           map[string]deviceOwner
 }
@@ -138,91 +139,93 @@ type deviceOwner struct {
 	allocation allocationID
 }
 
-func newForeignUsage(home string) *foreignUsage {
-	return &foreignUsage{home: home, allocations: make(map[allocationID]allocationUsage), nodes: make(map[string]*nodeUsage)}
+func newForeignUsage(ownNamespace string) *foreignUsage {
+	return &foreignUsage{ownNamespace: ownNamespace, allocations: make(map[allocationID]allocationUsage), nodes: make(map[string]*nodeUsage)}
 }
 
 // update records the current state of an allocation. It returns the ID of the allocation's node if that node's usage
 // changed, or else "". An allocation never changes its node or its resources.
-func (c *foreignUsage) update(w *foreignWire) (node string) {
+func (u *foreignUsage) update(w *foreignWire) (node string) {
 	id, ok := parseID(w.ID)
 	if !ok {
 		return ""
 	}
-	old, known := c.allocations[id]
-	if c.isLane(w) && !known && !w.stuck() {
+	old, known := u.allocations[id]
+	if u.isLane(w) && !known && !w.stuck() {
 		return ""
 	}
 	switch ended := (Allocation{ClientStatus: w.ClientStatus}).Ended(); {
 	case known && ended:
-		c.drop(id, old)
+		u.drop(id, old)
 		return old.node.node
 	case known && old.occupies && w.isStoppedHold():
-		c.drop(id, old)
+		u.drop(id, old)
 	case known || ended:
 		return ""
-	case len(c.allocations) >= maxForeign:
-		c.full = true
+	case len(u.allocations) >= maxForeign:
+		u.overflowed = true
 		return ""
 	}
-	c.add(id, w)
+	u.add(id, w)
 	return w.NodeID
 }
 
-func (c *foreignUsage) isLane(w *foreignWire) bool {
+func (u *foreignUsage) isLane(w *foreignWire) bool {
 	_, _, lane := LaneOf(w.JobID)
-	return lane && w.Namespace == c.home
+	return lane && w.Namespace == u.ownNamespace
 }
 
-func (c *foreignUsage) add(id allocationID, w *foreignWire) {
-	h := c.nodes[w.NodeID]
-	if h == nil {
-		h = &nodeUsage{node: w.NodeID}
-		c.nodes[w.NodeID] = h
+func (u *foreignUsage) add(id allocationID, w *foreignWire) {
+	total := u.nodes[w.NodeID]
+	if total == nil {
+		total = &nodeUsage{node: w.NodeID}
+		u.nodes[w.NodeID] = total
 	}
-	cpu, memory := w.uses()
+	cpu, memory := w.reservedResources()
 	devices := w.devices()
-	s := allocationUsage{h, int32(cpu), int32(memory), !c.isLane(w) && !w.isStoppedHold() && (devices != nil || w.JobType != "" && w.JobType != api.JobTypeSystem)}
-	if s.occupies {
-		h.occupants++
+	nonSystemJob := w.JobType != "" && w.JobType != api.JobTypeSystem
+	occupies := !u.isLane(w) && !w.isStoppedHold() && (devices != nil || nonSystemJob)
+	usage := allocationUsage{node: total, cpuMHz: int32(cpu), memoryMiB: int32(memory), occupies: occupies}
+	if usage.occupies {
+		total.occupants++
 	}
-	c.allocations[id] = s
-	h.allocations++
-	h.cpuMHz += int(s.cpuMHz)
-	h.memoryMiB += int(s.memoryMiB)
+	u.allocations[id] = usage
+	total.allocations++
+	total.cpuMHz += int(usage.cpuMHz)
+	total.memoryMiB += int(usage.memoryMiB)
 	for _, device := range devices {
-		if h.devices == nil {
-			h.devices = make(map[string]deviceOwner)
+		if total.devices == nil {
+			total.devices = make(map[string]deviceOwner)
 		}
-		h.devices[device] = deviceOwner{w.JobID, id}
+		total.devices[device] = deviceOwner{w.JobID, id}
 	}
 }
 
-func (c *foreignUsage) drop(id allocationID, s allocationUsage) {
-	delete(c.allocations, id)
-	h := s.node
-	h.allocations--
-	if s.occupies {
-		h.occupants--
+func (u *foreignUsage) drop(id allocationID, usage allocationUsage) {
+	delete(u.allocations, id)
+	total := usage.node
+	total.allocations--
+	if usage.occupies {
+		total.occupants--
 	}
-	h.cpuMHz -= int(s.cpuMHz)
-	h.memoryMiB -= int(s.memoryMiB)
-	maps.DeleteFunc(h.devices, func(_ string, owner deviceOwner) bool { return owner.allocation == id })
-	if h.allocations == 0 {
-		delete(c.nodes, h.node)
+	total.cpuMHz -= int(usage.cpuMHz)
+	total.memoryMiB -= int(usage.memoryMiB)
+	maps.DeleteFunc(total.devices, func(_ string, owner deviceOwner) bool { return owner.allocation == id })
+	if total.allocations == 0 {
+		delete(u.nodes, total.node)
 	}
 }
 
-// on returns the foreign usage of a node.
-func (c *foreignUsage) on(node string) Foreign {
-	h := c.nodes[node]
-	if h == nil {
+// onNode returns the foreign usage of a node.
+func (u *foreignUsage) onNode(node string) Foreign {
+	total := u.nodes[node]
+	if total == nil {
 		return Foreign{}
 	}
-	f := Foreign{CPUMHz: h.cpuMHz, MemoryMiB: h.memoryMiB, Occupied: h.occupants > 0}
-	for device, owner := range h.devices {
+	f := Foreign{CPUMHz: total.cpuMHz, MemoryMiB: total.memoryMiB, Occupied: total.occupants > 0}
+	for device, owner := range total.devices {
 		if f.Devices == nil {
-			f.Devices = make(map[string]string, len(h.devices))
+			f.Devices = make(map[string]string, len(total.devices))
 		}
 		f.Devices[device] = owner.job
 	}
@@ -238,12 +241,12 @@ func parseID(text string) (id allocationID, ok bool) {
 	return allocationID(raw), true
 }
 
-// foreign lists the foreign allocations, and returns their usage and the Raft index of the list.
-func (c *Client) foreign(ctx context.Context) (*foreignUsage, uint64, error) {
+// listForeign lists the foreign allocations, and returns their usage and the Raft index of the list.
+func (c *Client) listForeign(ctx context.Context) (*foreignUsage, uint64, error) {
 	found := newForeignUsage(c.namespace)
 	notLanes := fmt.Sprintf(` and (Namespace != %q or JobID not matches "^gangd[.].*[.][^.]+$" or DesiredStatus == "stop")`, c.namespace)
-	opts := api.QueryOptions{Namespace: c.scope(), Filter: foreignFilter + notLanes, Params: map[string]string{"resources": "true", "task_states": "false"}}
-	index, err := unpaged(ctx, opts, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
+	opts := api.QueryOptions{Namespace: c.trackedNamespace(), Filter: foreignFilter + notLanes, Params: map[string]string{"resources": "true", "task_states": "false"}}
+	index, err := listUnpaged(ctx, opts, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
 		var page []foreignWire
 		meta, err := c.api.Raw().Query("/v1/allocations", &page, opts)
 		for i := range page {
@@ -252,27 +255,30 @@ func (c *Client) foreign(ctx context.Context) (*foreignUsage, uint64, error) {
 		return meta, err
 	})
 	if err != nil {
-		c.narrow(err)
+		c.restrictIfDenied(err)
 		return nil, 0, fmt.Errorf("list allocations of other jobs: %w", err)
 	}
-	if found.full {
+	if found.overflowed {
 		c.log.Warn("too many allocations of other jobs to track: gangd may choose nodes that lack free resources", "counted", maxForeign)
 	}
 	return found, index, nil
 }
 
-// scope returns the namespace whose allocations are tracked, which is normally the wildcard.
-func (c *Client) scope() string {
-	if c.narrowed.Load() {
+// trackedNamespace returns the namespace whose allocations are tracked, which is normally the wildcard.
+func (c *Client) trackedNamespace() string {
+	if c.ownNamespaceOnly.Load() {
 		return c.namespace
 	}
 	return allNamespaces
 }
 
-// narrow permanently restricts the client to its own namespace if err is a permission error. It logs one warning.
-func (c *Client) narrow(err error) {
+// restrictIfDenied permanently restricts the client to its own namespace if err is a permission error. It logs one warning.
+func (c *Client) restrictIfDenied(err error) {
 	var response api.UnexpectedResponseError
-	if !errors.As(err, &response) || response.StatusCode() != http.StatusForbidden || c.narrowed.Swap(true) {
+	if !errors.As(err, &response) || response.StatusCode() != http.StatusForbidden {
+		return
+	}
+	if alreadyRestricted := c.ownNamespaceOnly.Swap(true); alreadyRestricted {
 		return
 	}
 	c.log.Warn("gangd's token cannot read allocations in all namespaces: resources used by other jobs are detected only when Nomad rejects a lane. "+

@@ -31,14 +31,14 @@ const recordedAllocation = `{"Allocation": {"ID": "6a8f1d9e-1c2b-4d3e-8f90-01234
 		"TaskLifecycles": {"fetch": {"Hook": "prestart", "Sidecar": false}, "proxy": {"Hook": "prestart", "Sidecar": true}, "notebook": null}}}}`
 
 func TestForeignUsage_FollowsRecordedEvents(t *testing.T) {
-	tr := &translator{nodes: make(map[string]uint64), withGPUs: make(map[string]Node), others: newForeignUsage("default")}
+	tr := &translator{nodes: make(map[string]uint64), withGPUs: make(map[string]Node), foreign: newForeignUsage("default")}
 	tr.listed.foreign = 21
 	recorded := func(index uint64, payload string) rawEvent {
 		return parseStream(fmt.Appendf(nil, `{"Events":[{"Index":%d,"Payload":%s}]}`, index, compactJSON(payload)))[0]
 	}
 	node := tr.translate(recorded(7, recordedNode))
 	if n, ok := node.(NodeChanged); !ok || n.CPUMHz != 4700 || n.CoreMHz != 2400 || n.MemoryMiB != 24000 || !reflect.DeepEqual(n.Foreign, Foreign{}) {
-		t.Fatalf("the node: %+v", node)
+		t.Fatalf("got event %+v, want a node with its unreserved capacity and no foreign usage", node)
 	}
 	want := Foreign{CPUMHz: 950, MemoryMiB: 2080, Devices: map[string]string{"GPU-0": "notebook"}, Occupied: true}
 	for _, step := range []struct {
@@ -47,43 +47,43 @@ func TestForeignUsage_FollowsRecordedEvents(t *testing.T) {
 		emits        bool
 		want         Foreign
 	}{
-		{"what the list said already", "running", 21, false, Foreign{}},
-		{"it is placed", "pending", 22, true, want},
-		{"it runs, and holds what it held", "running", 23, false, want},
-		{"it ends", "complete", 24, true, Foreign{}},
-		{"it is told again", "complete", 25, false, Foreign{}},
+		{"event that the list already covers", "running", 21, false, Foreign{}},
+		{"allocation is placed", "pending", 22, true, want},
+		{"allocation runs with the same resources", "running", 23, false, want},
+		{"allocation ends", "complete", 24, true, Foreign{}},
+		{"end is reported again", "complete", 25, false, Foreign{}},
 	} {
 		event := tr.foreignEvent(recorded(step.index, fmt.Sprintf(recordedAllocation, step.status)))
 		n, emitted := event.(NodeChanged)
 		if emitted != step.emits || emitted && (!reflect.DeepEqual(n.Foreign, step.want) || n.CPUMHz != 4700) {
-			t.Errorf("%s: %+v", step.what, event)
+			t.Errorf("%s: unexpected event %+v", step.what, event)
 		}
-		if got := tr.others.on("n1"); !reflect.DeepEqual(got, step.want) {
-			t.Errorf("%s: counted are %+v, want %+v", step.what, got, step.want)
+		if got := tr.foreign.onNode("n1"); !reflect.DeepEqual(got, step.want) {
+			t.Errorf("%s: foreign usage = %+v, want %+v", step.what, got, step.want)
 		}
 	}
-	if len(tr.others.allocations) != 0 || len(tr.others.nodes) != 0 {
-		t.Errorf("of what has ended is kept: %+v", tr.others)
+	if len(tr.foreign.allocations) != 0 || len(tr.foreign.nodes) != 0 {
+		t.Errorf("the ended allocation is still tracked: %+v", tr.foreign)
 	}
 }
 
 // gangd's own lanes are not foreign. The lanes of another gangd installation, in another namespace, are.
 func TestForeignUsage_ExcludesOwnLanes(t *testing.T) {
-	c := newForeignUsage("default")
+	usage := newForeignUsage("default")
 	lane := gang.LaneJobID("wan", "n1", "0l") + "/dispatch-1-2"
-	for i, w := range []struct {
+	for i, step := range []struct {
 		namespace string
 		want      int
 	}{{"default", 0}, {"other", 1}} {
-		c.update(&foreignWire{ID: fmt.Sprintf("6a8f1d9e-1c2b-4d3e-8f90-0123456789a%d", i), Namespace: w.namespace, JobID: lane, NodeID: "n1", ClientStatus: "running"})
-		if len(c.allocations) != w.want {
-			t.Errorf("after a lane in namespace %q %d are counted, want %d", w.namespace, len(c.allocations), w.want)
+		usage.update(&foreignWire{ID: fmt.Sprintf("6a8f1d9e-1c2b-4d3e-8f90-0123456789a%d", i), Namespace: step.namespace, JobID: lane, NodeID: "n1", ClientStatus: "running"})
+		if len(usage.allocations) != step.want {
+			t.Errorf("after a lane in namespace %q, %d allocations are counted, want %d", step.namespace, len(usage.allocations), step.want)
 		}
 	}
 }
 
 func TestForeignUsage_CountsStuckLanes(t *testing.T) {
-	c := newForeignUsage("default")
+	usage := newForeignUsage("default")
 	w := &foreignWire{ID: "6a8f1d9e-1c2b-4d3e-8f90-0123456789a0", Namespace: "default", JobID: gang.LaneJobID("wan", "n1", "0l") + "/dispatch-1-2", NodeID: "n1", JobType: "batch"}
 	for _, step := range []struct {
 		desired, status string
@@ -93,44 +93,44 @@ func TestForeignUsage_CountsStuckLanes(t *testing.T) {
 		w.DesiredStatus = step.desired
 		w.ClientStatus = step.status
 		w.ModifyTime = time.Now().Add(-step.age).UnixNano()
-		c.update(w)
-		if len(c.allocations) != step.want {
-			t.Errorf("%+v: %d are counted", step, len(c.allocations))
+		usage.update(w)
+		if len(usage.allocations) != step.want {
+			t.Errorf("step %+v: %d allocations are counted", step, len(usage.allocations))
 		}
-		if c.on("n1").Occupied {
-			t.Errorf("%+v: the autoscaler would keep the node", step)
+		if usage.onNode("n1").Occupied {
+			t.Errorf("step %+v: the node counts as occupied, so the autoscaler would keep it", step)
 		}
 	}
 }
 
 func TestForeignUsage_StoppedHoldDoesNotOccupyNode(t *testing.T) {
-	c := newForeignUsage("default")
+	usage := newForeignUsage("default")
 	w := &foreignWire{ID: "6a8f1d9e-1c2b-4d3e-8f90-0123456789a0", JobID: "gangd-hold.n1", NodeID: "n1", JobType: "sysbatch", ClientStatus: "running"}
 	for _, w.DesiredStatus = range []string{"run", "stop"} {
-		if changed := c.update(w); changed != "n1" || c.on("n1").Occupied != (w.DesiredStatus == "run") {
-			t.Errorf("desired status %s: changed %q, to %+v", w.DesiredStatus, changed, c.on("n1"))
+		if changed := usage.update(w); changed != "n1" || usage.onNode("n1").Occupied != (w.DesiredStatus == "run") {
+			t.Errorf("desired status %s: changed node %q to %+v, want n1 occupied only for status run", w.DesiredStatus, changed, usage.onNode("n1"))
 		}
 	}
 }
 
 func TestWatch_ReportsForeignUsage(t *testing.T) {
-	c := open(t, nomadAgent(t))
-	w := watch(t, c)
-	until(w, "resync", func(e Resync) bool { return len(e.Nodes) == 1 && e.Nodes[0].CPUMHz > 0 && e.Nodes[0].MemoryMiB > 0 })
+	c := openClient(t, nomadAgent(t))
+	w := startWatch(t, c)
+	awaitEvent(w, "resync", func(e Resync) bool { return len(e.Nodes) == 1 && e.Nodes[0].CPUMHz > 0 && e.Nodes[0].MemoryMiB > 0 })
 
-	other := template("other", "exec sleep 600")
+	other := newTemplate("other", "exec sleep 600")
 	other.ParameterizedJob = nil
 	other.TaskGroups[0].Tasks[0].Resources.Devices = []*api.RequestedDevice{{Name: deviceGroup + gpus[3], Count: new(uint64(1))}}
 	register(t, c, other)
 	holds := func(f Foreign) bool { return f.CPUMHz == 50 && f.MemoryMiB == 32 && f.Devices[gpus[3]] == "other" }
-	until(w, "what it holds", func(e NodeChanged) bool { return holds(e.Foreign) })
-	again := watch(t, c)
-	until(again, "the same from the list", func(e Resync) bool { return holds(e.Nodes[0].Foreign) && e.Nodes[0].Foreign.Occupied })
+	awaitEvent(w, "event with the job's usage", func(e NodeChanged) bool { return holds(e.Foreign) })
+	again := startWatch(t, c)
+	awaitEvent(again, "resync with the job's usage", func(e Resync) bool { return holds(e.Nodes[0].Foreign) && e.Nodes[0].Foreign.Occupied })
 
 	if _, _, err := c.api.Jobs().Deregister("other", false, nil); err != nil {
 		t.Fatal(err)
 	}
-	until(w, "its end", func(e NodeChanged) bool { return reflect.DeepEqual(e.Foreign, Foreign{}) })
+	awaitEvent(w, "event that releases the job's usage", func(e NodeChanged) bool { return reflect.DeepEqual(e.Foreign, Foreign{}) })
 }
 
 func TestNeed_CountsReservedResources(t *testing.T) {
@@ -142,7 +142,7 @@ func TestNeed_CountsReservedResources(t *testing.T) {
 		{&api.Resources{CPU: new(500), MemoryMB: new(1024), MemoryMaxMB: new(4096)}, gang.Need{CPUMHz: 500, MemoryMiB: 1024}},
 		{&api.Resources{CPU: new(100), Cores: new(4), MemoryMB: new(300)}, gang.Need{Cores: 4, MemoryMiB: 300}},
 	} {
-		if got := need(c.resources); got != c.want {
+		if got := needOf(c.resources); got != c.want {
 			t.Errorf("%+v needs %+v, want %+v", c.resources, got, c.want)
 		}
 	}
@@ -177,8 +177,8 @@ func TestWatch_FallsBackToOwnNamespace(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	all := until(watch(t, c), "resync", func(Resync) bool { return true })
-	if len(all.Nodes) != 1 || all.Nodes[0].Foreign.CPUMHz != 300 || all.Nodes[0].Foreign.MemoryMiB != 40 || refused.Load() == 0 || c.scope() != "default" {
-		t.Errorf("after %d refusals the scope is %q; nodes %+v", refused.Load(), c.scope(), all.Nodes)
+	all := awaitEvent(startWatch(t, c), "resync", func(Resync) bool { return true })
+	if len(all.Nodes) != 1 || all.Nodes[0].Foreign.CPUMHz != 300 || all.Nodes[0].Foreign.MemoryMiB != 40 || refused.Load() == 0 || c.trackedNamespace() != "default" {
+		t.Errorf("after %d refusals, got namespace %q and nodes %+v; want the default namespace and the usage of job web", refused.Load(), c.trackedNamespace(), all.Nodes)
 	}
 }

@@ -17,7 +17,7 @@ import (
 // laneEvents returns sample lines of Nomad's event stream: a node registers, a template is registered, a lane fails,
 // is blocked and is stopped, and the node deregisters.
 func laneEvents() string {
-	lane := gang.LaneJobID("wan", "6a8f1d9e", "0lane") + childMark + "1700000000-01234567"
+	lane := gang.LaneJobID("wan", "6a8f1d9e", "0lane") + childSeparator + "1700000000-01234567"
 	event := func(index int, topic, kind, key, payload string) string {
 		return fmt.Sprintf(`{"Index":%d,"Events":[{"Topic":%q,"Type":%q,"Key":"k","FilterKeys":[%q],"Index":%d,"Payload":%s}]}`+"\n", index, topic, kind, key, index, compactJSON(payload))
 	}
@@ -48,29 +48,29 @@ func FuzzEvents(f *testing.F) {
 	f.Add([]byte(laneEvents()), []byte(foreign))
 	f.Add([]byte(strings.NewReplacer(`{"Failed":true`, `null,"x":{"Failed":true`, `{"NodesEvaluated"`, `null,"x":{"NodesEvaluated"`).Replace(laneEvents())),
 		[]byte(strings.ReplaceAll(foreign, `{"Cpu":{"CpuShares":900`, `null,"x":{"Cpu":{"CpuShares":9000000000`)))
-	f.Fuzz(func(t *testing.T, own, foreign []byte) {
-		tr := &translator{nodes: make(map[string]uint64), withGPUs: make(map[string]Node), others: newForeignUsage("default")}
-		for _, of := range []struct {
+	f.Fuzz(func(t *testing.T, laneLines, foreign []byte) {
+		tr := &translator{nodes: make(map[string]uint64), withGPUs: make(map[string]Node), foreign: newForeignUsage("default")}
+		for _, source := range []struct {
 			lines     []byte
 			translate func(rawEvent) Event
-		}{{own, tr.translate}, {foreign, tr.foreignEvent}} {
-			for _, raw := range parseStream(of.lines) {
-				checkEvent(t, of.translate(raw))
+		}{{laneLines, tr.translate}, {foreign, tr.foreignEvent}} {
+			for _, raw := range parseStream(source.lines) {
+				checkEvent(t, source.translate(raw))
 			}
 		}
-		checkForeignUsage(t, tr.others)
+		checkForeignUsage(t, tr.foreign)
 	})
 }
 
 // parseStream returns the events in lines, up to the first invalid line.
 func parseStream(lines []byte) (all []rawEvent) {
 	for line := range bytes.Lines(lines) {
-		s := &stream{own: make(chan batch, 1), all: make(chan batch, 1)}
+		s := &stream{ownEvents: make(chan batch, 1), allEvents: make(chan batch, 1)}
 		if s.handleLine(line) != nil {
 			return all
 		}
 		select {
-		case b := <-s.all:
+		case b := <-s.allEvents:
 			all = append(all, b.Events...)
 		default:
 		}
@@ -89,26 +89,26 @@ func checkEvent(t *testing.T, e Event) {
 		named = e.Lane != ""
 	}
 	if !named {
-		t.Errorf("it is not said which lane it is of, or why: %+v", e)
+		t.Errorf("the event lacks its lane, job or reason: %+v", e)
 	}
 }
 
-func checkForeignUsage(t *testing.T, c *foreignUsage) {
-	held := make(map[*nodeUsage]nodeUsage)
-	for _, s := range c.allocations {
-		sum := held[s.node]
+func checkForeignUsage(t *testing.T, u *foreignUsage) {
+	sums := make(map[*nodeUsage]nodeUsage)
+	for _, usage := range u.allocations {
+		sum := sums[usage.node]
 		sum.allocations = sum.allocations + 1
-		sum.cpuMHz = sum.cpuMHz + int(s.cpuMHz)
-		sum.memoryMiB = sum.memoryMiB + int(s.memoryMiB)
-		held[s.node] = sum
+		sum.cpuMHz = sum.cpuMHz + int(usage.cpuMHz)
+		sum.memoryMiB = sum.memoryMiB + int(usage.memoryMiB)
+		sums[usage.node] = sum
 	}
-	for id, h := range c.nodes {
-		if sum := held[h]; sum.allocations != h.allocations || sum.cpuMHz != h.cpuMHz || sum.memoryMiB != h.memoryMiB {
-			t.Errorf("of node %q is held %+v, and its allocations hold %+v", id, *h, sum)
+	for id, total := range u.nodes {
+		if sum := sums[total]; sum.allocations != total.allocations || sum.cpuMHz != total.cpuMHz || sum.memoryMiB != total.memoryMiB {
+			t.Errorf("node %q has usage %+v, but its allocations sum to %+v", id, *total, sum)
 		}
 	}
-	if len(held) != len(c.nodes) {
-		t.Errorf("allocations are on %d nodes, and %d are known", len(held), len(c.nodes))
+	if len(sums) != len(u.nodes) {
+		t.Errorf("allocations are on %d nodes, but %d nodes are tracked", len(sums), len(u.nodes))
 	}
 }
 
@@ -116,12 +116,12 @@ func checkForeignUsage(t *testing.T, c *foreignUsage) {
 // pinned parent that survives JSON encoding and whose ID identifies the lane.
 func FuzzTemplate(f *testing.F) {
 	plain := gangTemplate()
-	busy := gangTemplate()
-	busy.Meta = map[string]string{MetaEstimate: "5m"}
-	busy.TaskGroups[0].Tasks[0].Config = map[string]any{"command": "sh", "args": []any{"-c", 5, true}, "env": []any{map[string]any{"A": "${NOMAD_DC}"}},
+	complexJob := gangTemplate()
+	complexJob.Meta = map[string]string{MetaEstimate: "5m"}
+	complexJob.TaskGroups[0].Tasks[0].Config = map[string]any{"command": "sh", "args": []any{"-c", 5, true}, "env": []any{map[string]any{"A": "${NOMAD_DC}"}},
 		"launcher": []any{"env"}, "processes": "node", "protocol": "none", "kill_grace": "1m", "ready_timeout": "5m"}
-	busy.TaskGroups[0].Tasks[0].Resources = &api.Resources{CPU: new(500), Cores: new(2), MemoryMB: new(1024)}
-	for _, job := range []*api.Job{plain, busy} {
+	complexJob.TaskGroups[0].Tasks[0].Resources = &api.Resources{CPU: new(500), Cores: new(2), MemoryMB: new(1024)}
+	for _, job := range []*api.Job{plain, complexJob} {
 		if err := checkTemplate(job, Driver); err != nil {
 			f.Fatal(err)
 		}
@@ -132,7 +132,7 @@ func FuzzTemplate(f *testing.F) {
 		f.Add(text)
 	}
 	f.Add([]byte(`{"TaskGroups": [null, {"Tasks": [null]}]}`))
-	order := LaneRequest{Lane: "0lane", Template: "wan", Node: "6a8f1d9e-1c2b", UUIDs: []string{"GPU-0", "GPU-1"}}
+	req := LaneRequest{Lane: "0lane", Template: "wan", Node: "6a8f1d9e-1c2b", UUIDs: []string{"GPU-0", "GPU-1"}}
 	f.Fuzz(func(t *testing.T, text []byte) {
 		job := new(api.Job)
 		if json.Unmarshal(text, job) != nil {
@@ -147,12 +147,12 @@ func FuzzTemplate(f *testing.F) {
 		}
 		task := job.TaskGroups[0].Tasks[0]
 		config := fmt.Sprint(task.Config)
-		parent, err := pinned(job, order)
+		parent, err := pinTemplate(job, req)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, lane, ok := LaneOf(value(parent.ID)); !ok || lane != order.Lane || len(task.Resources.Devices) != len(order.UUIDs) || fmt.Sprint(task.Config) != config {
-			t.Errorf("the parent %q of lane %q has the devices %+v", value(parent.ID), lane, task.Resources.Devices)
+		if _, lane, ok := LaneOf(value(parent.ID)); !ok || lane != req.Lane || len(task.Resources.Devices) != len(req.UUIDs) || fmt.Sprint(task.Config) != config {
+			t.Errorf("the parent %q of lane %q has the devices %+v; want the requested lane and GPUs, and an unchanged config", value(parent.ID), lane, task.Resources.Devices)
 		}
 		sent, err := json.Marshal(parent)
 		if err != nil {
@@ -160,7 +160,7 @@ func FuzzTemplate(f *testing.F) {
 		}
 		back := new(api.Job)
 		if err := json.Unmarshal(sent, back); err != nil || !reflect.DeepEqual(back.TaskGroups[0].Tasks[0].Config, task.Config) {
-			t.Errorf("%v: Nomad is sent %s", err, sent)
+			t.Errorf("the task's config does not survive JSON encoding (error %v): %s", err, sent)
 		}
 	})
 }

@@ -32,7 +32,7 @@ type GPUCheck struct {
 // GPUChecks returns the health checks, keyed by the name that was passed to StartGPUCheck.
 func (c *Client) GPUChecks(ctx context.Context) (map[string]GPUCheck, error) {
 	var jobs []*api.JobListStub
-	_, err := pages(ctx, api.QueryOptions{Prefix: checkPrefix}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
+	_, err := listPages(ctx, api.QueryOptions{Prefix: checkPrefix}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
 		stubs, meta, err := c.api.Jobs().List(opts)
 		jobs = append(jobs, stubs...)
 		return meta, err
@@ -44,7 +44,7 @@ func (c *Client) GPUChecks(ctx context.Context) (map[string]GPUCheck, error) {
 	for _, job := range jobs {
 		check := GPUCheck{Job: job.ID, Submitted: time.Unix(0, job.SubmitTime)}
 		if job.Status == "dead" {
-			check.Failure, check.Rejected, err = c.checkFailure(ctx, job.ID)
+			check.Failure, check.Rejected, err = c.failureOfCheck(ctx, job.ID)
 			if err != nil {
 				return nil, err
 			}
@@ -61,10 +61,11 @@ const (
 	exitNotFound      = 127
 )
 
-// checkFailure returns "" only if the job's task exited with 0 by itself. Nomad also calls
-// an allocation complete after stopping it.
-func (c *Client) checkFailure(ctx context.Context, job string) (failure string, rejected bool, err error) {
-	opts, cancel := query(ctx, requestTimeout)
+// failureOfCheck returns why a finished health check failed, and whether its test rejected the GPU. The failure is ""
+// only if the job's task exited with 0 by itself. The allocation's status is not enough, because Nomad also calls an
+// allocation complete after stopping it.
+func (c *Client) failureOfCheck(ctx context.Context, job string) (failure string, rejected bool, err error) {
+	opts, cancel := queryOptions(ctx, requestTimeout)
 	defer cancel()
 	allocations, _, err := c.api.Jobs().Allocations(job, false, opts) // newest first
 	if err != nil {
@@ -96,7 +97,7 @@ func (c *Client) ValidateGPUCheck(ctx context.Context, template string) error {
 }
 
 func (c *Client) gpuCheckTemplate(ctx context.Context, name string) (*api.Job, error) {
-	job, exists, err := c.info(ctx, name)
+	job, exists, err := c.readJob(ctx, name)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("read job %q: %w", name, err)
@@ -116,7 +117,7 @@ func (c *Client) StartGPUCheck(ctx context.Context, name, template, node, uuid s
 	if err != nil {
 		return err
 	}
-	job, err = pinned(job, LaneRequest{Template: template, Node: node, UUIDs: []string{uuid}})
+	job, err = pinTemplate(job, LaneRequest{Template: template, Node: node, UUIDs: []string{uuid}})
 	if err != nil {
 		return err
 	}
@@ -130,7 +131,7 @@ func (c *Client) StartGPUCheck(ctx context.Context, name, template, node, uuid s
 		task.Env = make(map[string]string)
 	}
 	task.Env[envCheckedGPU] = uuid
-	opts, cancel := write(ctx)
+	opts, cancel := writeOptions(ctx)
 	defer cancel()
 	if _, _, err := c.api.Jobs().EnforceRegister(job, 0, opts); err != nil {
 		return fmt.Errorf("register job %s: %w", *job.ID, err)

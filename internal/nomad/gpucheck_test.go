@@ -7,8 +7,8 @@ import (
 	"github.com/hashicorp/nomad/api"
 )
 
-func TestGPUCheckPassesOnlyByExitingWithZero(t *testing.T) {
-	c := open(t, nomadAgent(t))
+func TestGPUCheck_PassesOnlyByExitingWithZero(t *testing.T) {
+	c := openClient(t, nomadAgent(t))
 	for name, script := range map[string]string{
 		"passes":  `test "$GANGD_GPU_UUID" = ` + gpus[0],
 		"fails":   "exit 3",
@@ -16,8 +16,8 @@ func TestGPUCheckPassesOnlyByExitingWithZero(t *testing.T) {
 		"stopped": `trap "exit 0" INT TERM; while :; do sleep 0.05; done`,
 	} {
 		t.Run(name, func(t *testing.T) {
-			job := template("check-"+name, script)
-			// Nomad's default policies retry.
+			job := newTemplate("check-"+name, script)
+			// Use Nomad's default policies, which retry. The check must still run only once.
 			job.TaskGroups[0].RestartPolicy = nil
 			job.TaskGroups[0].ReschedulePolicy = nil
 			register(t, c, job)
@@ -33,20 +33,20 @@ func TestGPUCheckPassesOnlyByExitingWithZero(t *testing.T) {
 				awaitCheckStatus(t, c, name, api.AllocClientStatusComplete)
 			}
 			var check GPUCheck
-			eventually(t, "the check's end", func() bool {
+			eventually(t, "the check has ended", func() bool {
 				checks, _ := c.GPUChecks(t.Context())
 				check = checks[name]
 				return check.Passed || check.Failure != ""
 			})
 			if check.Passed != (name == "passes") || check.Rejected != (name == "fails") {
-				t.Errorf("check = %+v", check)
+				t.Errorf("check = %+v, want it passed only after exit code 0, and rejected only after a failed test", check)
 			}
 		})
 	}
 }
 
 func awaitCheckStatus(t *testing.T, c *Client, name, status string) {
-	eventually(t, status, func() bool {
+	eventually(t, "the check is "+status, func() bool {
 		allocations, _, _ := c.api.Jobs().Allocations(checkPrefix+name, false, nil)
 		return len(allocations) > 0 && allocations[0].ClientStatus == status
 	})

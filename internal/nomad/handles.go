@@ -84,6 +84,7 @@ func (w handleJobWire) job() handle.Job {
 	return j
 }
 
+// blocksOf returns the sorted names of the optional blocks and attributes that a task or its group sets.
 func (g handleGroupWire) blocksOf(t handleTaskWire) []string {
 	present := map[string]bool{
 		"artifact": len(t.Artifacts) > 0, "cores": t.Resources.Cores > 0, "device": len(t.Resources.Devices) > 0, "env": len(t.Env) > 0,
@@ -101,7 +102,7 @@ type Handles struct{ client *Client }
 func (c *Client) Handles() Handles { return Handles{c} }
 
 func (h Handles) get(ctx context.Context, namespace, path string, into any) error {
-	opts, cancel := query(ctx, requestTimeout)
+	opts, cancel := queryOptions(ctx, requestTimeout)
 	defer cancel()
 	opts.Namespace = namespace
 	_, err := h.client.api.Raw().Query(path, into, opts)
@@ -141,10 +142,10 @@ func (h Handles) Versions(ctx context.Context, namespace, job string) ([]handle.
 	return versions, nil
 }
 
-// Jobs lists a namespace's jobs by ID.
+// Jobs returns a summary of each job in a namespace, keyed by job ID.
 func (h Handles) Jobs(ctx context.Context, namespace string) (map[string]handle.Summary, error) {
 	jobs := make(map[string]handle.Summary)
-	_, err := pages(ctx, api.QueryOptions{Namespace: namespace}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
+	_, err := listPages(ctx, api.QueryOptions{Namespace: namespace}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
 		var page []struct {
 			ID, Status     string
 			JobModifyIndex uint64
@@ -179,7 +180,7 @@ func (h Handles) Draining(ctx context.Context) (map[string]bool, error) {
 
 // Replace makes Nomad stop an allocation and place another, without using a reschedule attempt.
 func (h Handles) Replace(ctx context.Context, namespace, allocation string) error {
-	opts, cancel := query(ctx, requestTimeout)
+	opts, cancel := queryOptions(ctx, requestTimeout)
 	defer cancel()
 	opts.Namespace = namespace
 	if _, err := h.client.api.Allocations().Stop(&api.Allocation{ID: allocation}, opts); err != nil {

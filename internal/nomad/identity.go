@@ -16,7 +16,7 @@ import (
 // The error is auth.ErrUnknown if Nomad rejects it, or has ACLs disabled. Older versions of Nomad
 // also describe expired tokens, so the caller must check the expiry.
 func (c *Client) Identify(ctx context.Context, secret string) (auth.NomadIdentity, error) {
-	opts, cancel := query(ctx, requestTimeout)
+	opts, cancel := queryOptions(ctx, requestTimeout)
 	defer cancel()
 	opts.AuthToken = secret
 	token, _, err := c.api.ACLTokens().Self(opts)
@@ -37,8 +37,8 @@ func (c *Client) Identify(ctx context.Context, secret string) (auth.NomadIdentit
 	for _, role := range token.Roles {
 		identity.Roles = append(identity.Roles, role.Name)
 	}
-	// A client token lists exactly its own policies. Unlike token.Policies, that includes those of
-	// its roles, and omits deleted ones.
+	// For a client token, Nomad lists exactly the token's own policies. Unlike token.Policies, this list includes the
+	// policies of the token's roles, and omits deleted policies.
 	policies, _, err := c.api.ACLPolicies().List(opts)
 	if err != nil {
 		return auth.NomadIdentity{}, identityError(err)
@@ -54,7 +54,7 @@ func identityError(err error) error {
 	if response, ok := errors.AsType[api.UnexpectedResponseError](err); ok {
 		switch body := response.Body(); {
 		case response.StatusCode() == http.StatusForbidden, response.StatusCode() == http.StatusNotFound,
-			// These lose their status code when a Nomad agent forwards the request.
+			// These two errors lose their status code when a Nomad agent forwards the request.
 			strings.Contains(body, "ACL token expired"), strings.Contains(body, "ACL support disabled"):
 			return auth.ErrUnknown
 		}

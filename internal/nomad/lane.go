@@ -27,20 +27,20 @@ type OpenedLane struct {
 //
 // The error wraps ErrNoTemplate if the template is missing, ErrTemplateVersion if only the requested version is gone,
 // and a *TemplateError if the template is invalid. After any other error, the call may be retried.
-func (c *Client) OpenLane(ctx context.Context, o LaneRequest) (OpenedLane, error) {
-	if err := o.validate(); err != nil {
+func (c *Client) OpenLane(ctx context.Context, req LaneRequest) (OpenedLane, error) {
+	if err := req.validate(); err != nil {
 		return OpenedLane{}, err
 	}
-	opened, err := c.openLane(ctx, o)
+	opened, err := c.openLane(ctx, req)
 	if err != nil {
-		return OpenedLane{}, fmt.Errorf("open lane %s: %w", o.Lane, err)
+		return OpenedLane{}, fmt.Errorf("open lane %s: %w", req.Lane, err)
 	}
 	return opened, nil
 }
 
-func (c *Client) openLane(ctx context.Context, o LaneRequest) (opened OpenedLane, err error) {
-	opened.Job = o.job()
-	err = c.createParent(ctx, o, &opened)
+func (c *Client) openLane(ctx context.Context, req LaneRequest) (opened OpenedLane, err error) {
+	opened.Job = req.jobID()
+	err = c.createParent(ctx, req, &opened)
 	if err != nil {
 		// The parent may already exist, or Nomad's response may have been lost.
 		err = c.findParent(ctx, &opened, err)
@@ -49,28 +49,28 @@ func (c *Client) openLane(ctx context.Context, o LaneRequest) (opened OpenedLane
 		opened.Child, err = c.adoptChild(ctx, opened.Job)
 	}
 	if err == nil && opened.Child == "" {
-		opened.Child, err = c.dispatch(ctx, opened.Job, o)
+		opened.Child, err = c.dispatch(ctx, opened.Job, req)
 	}
 	return opened, err
 }
 
 // createParent registers the lane's pinned parent. It fails if the parent exists.
-func (c *Client) createParent(ctx context.Context, o LaneRequest, opened *OpenedLane) error {
-	template, err := c.template(ctx, o.Template, o.TemplateVersion)
+func (c *Client) createParent(ctx context.Context, req LaneRequest, opened *OpenedLane) error {
+	template, err := c.readTemplate(ctx, req.Template, req.TemplateVersion)
 	if err != nil {
 		return err
 	}
 	opened.TemplateVersion = value(template.JobModifyIndex)
-	parent, err := pinned(template, o)
+	parent, err := pinTemplate(template, req)
 	if err != nil {
 		return err
 	}
-	describe(parent, o, c.agentURL)
-	if _, shared := c.sharedNodes.Load(o.Node); shared {
-		pinShared(parent.TaskGroups[0].Tasks[0], o.UUIDs)
+	addUIBlock(parent, req, c.agentURL)
+	if _, shared := c.sharedNodes.Load(req.Node); shared {
+		pinShared(parent.TaskGroups[0].Tasks[0], req.UUIDs)
 	}
 	if err := c.registerLane(ctx, parent); err != nil {
-		return fmt.Errorf("register job %s: %w", opened.Job, c.blameVolumes(ctx, parent, err))
+		return fmt.Errorf("register job %s: %w", opened.Job, c.wrapVolumeDenial(ctx, parent, err))
 	}
 	return nil
 }
@@ -78,7 +78,7 @@ func (c *Client) createParent(ctx context.Context, o LaneRequest, opened *Opened
 // findParent looks for the parent after createParent failed with cause. It fills in opened if the parent exists, and
 // returns cause if it does not.
 func (c *Client) findParent(ctx context.Context, opened *OpenedLane, cause error) error {
-	found, exists, err := c.info(ctx, opened.Job)
+	found, exists, err := c.readJob(ctx, opened.Job)
 	if err != nil || !exists {
 		return errors.Join(cause, err)
 	}
@@ -93,8 +93,9 @@ func (c *Client) findParent(ctx context.Context, opened *OpenedLane, cause error
 	return nil
 }
 
-func (c *Client) info(ctx context.Context, jobID string) (job *api.Job, exists bool, err error) {
-	opts, cancel := query(ctx, requestTimeout)
+// readJob reads a job from Nomad. A missing job is not an error.
+func (c *Client) readJob(ctx context.Context, jobID string) (job *api.Job, exists bool, err error) {
+	opts, cancel := queryOptions(ctx, requestTimeout)
 	defer cancel()
 	job, _, err = c.api.Jobs().Info(jobID, opts)
 	if isNotFound(err) {
@@ -111,7 +112,7 @@ func (c *Client) adoptChild(ctx context.Context, parentID string) (string, error
 		return "", err
 	}
 	child := children[0]
-	opts, cancel := query(ctx, requestTimeout)
+	opts, cancel := queryOptions(ctx, requestTimeout)
 	defer cancel()
 	evaluations, _, err := c.api.Jobs().Evaluations(child, opts)
 	if err != nil {
@@ -121,7 +122,7 @@ func (c *Client) adoptChild(ctx context.Context, parentID string) (string, error
 		return child, nil
 	}
 	c.log.Warn("requested a missing evaluation for a dispatched lane", "job", child)
-	wopts, cancel := write(ctx)
+	wopts, cancel := writeOptions(ctx)
 	defer cancel()
 	if _, _, err := c.api.Jobs().EvaluateWithOpts(child, api.EvalOptions{}, wopts); err != nil {
 		return "", fmt.Errorf("evaluate job %s: %w", child, err)
@@ -133,7 +134,7 @@ func (c *Client) adoptChild(ctx context.Context, parentID string) (string, error
 // parent need not exist anymore.
 func (c *Client) children(ctx context.Context, parentID string) ([]string, error) {
 	var ids []string
-	_, err := pages(ctx, api.QueryOptions{Prefix: parentID + childMark, Filter: notStopped}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
+	_, err := listPages(ctx, api.QueryOptions{Prefix: parentID + childSeparator, Filter: notStopped}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
 		stubs, meta, err := c.api.Jobs().List(opts)
 		for _, stub := range stubs {
 			ids = append(ids, stub.ID)
@@ -146,11 +147,11 @@ func (c *Client) children(ctx context.Context, parentID string) ([]string, error
 	return ids, nil
 }
 
-func (c *Client) dispatch(ctx context.Context, parentID string, o LaneRequest) (string, error) {
-	opts, cancel := write(ctx)
+func (c *Client) dispatch(ctx context.Context, parentID string, req LaneRequest) (string, error) {
+	opts, cancel := writeOptions(ctx)
 	defer cancel()
-	opts.IdempotencyToken = string(o.Lane)
-	meta := map[string]string{MetaLane: string(o.Lane)}
+	opts.IdempotencyToken = string(req.Lane)
+	meta := map[string]string{MetaLane: string(req.Lane)}
 	response, _, err := c.api.Jobs().DispatchOpts(&api.DispatchOptions{JobID: parentID, Meta: meta}, opts)
 	if err != nil {
 		return "", fmt.Errorf("dispatch job %s: %w", parentID, err)
@@ -165,7 +166,7 @@ func (c *Client) dispatch(ctx context.Context, parentID string, o LaneRequest) (
 // the caller is a deposed leader that has just registered the parent again. It then purges the parent and returns an
 // error.
 func (c *Client) refuseIfClosed(ctx context.Context, parentID, childID string) error {
-	opts, cancel := query(ctx, requestTimeout)
+	opts, cancel := queryOptions(ctx, requestTimeout)
 	defer cancel()
 	child, _, err := c.api.Jobs().Info(childID, opts)
 	if err != nil {
@@ -174,7 +175,8 @@ func (c *Client) refuseIfClosed(ctx context.Context, parentID, childID string) e
 	if child.Stop == nil || !*child.Stop {
 		return nil
 	}
-	return errors.Join(fmt.Errorf("job %s was already stopped: the lane is closed", childID), c.deregister(ctx, parentID, true))
+	purgeErr := c.deregister(ctx, parentID, true)
+	return errors.Join(fmt.Errorf("job %s was already stopped: the lane is closed", childID), purgeErr)
 }
 
 // PurgeLane purges the pinned parent and stops its children. It succeeds if they do not exist.
@@ -183,7 +185,7 @@ func (c *Client) refuseIfClosed(ctx context.Context, parentID, childID string) e
 // They are not purged because, since 1.6.6 and 1.7.3, Nomad deletes a purged job's allocations without an event for
 // their end (github.com/hashicorp/nomad/pull/19609).
 func (c *Client) PurgeLane(ctx context.Context, parentID string) error {
-	if !strings.HasPrefix(parentID, gang.LanePrefix) || strings.Contains(parentID, childMark) {
+	if !strings.HasPrefix(parentID, gang.LanePrefix) || strings.Contains(parentID, childSeparator) {
 		return fmt.Errorf("purge job %q: not the parent job of a lane", parentID)
 	}
 	// Purge the parent first, so that it cannot be dispatched again.
@@ -203,7 +205,7 @@ func (c *Client) PurgeLane(ctx context.Context, parentID string) error {
 }
 
 func (c *Client) deregister(ctx context.Context, jobID string, purge bool) error {
-	opts, cancel := write(ctx)
+	opts, cancel := writeOptions(ctx)
 	defer cancel()
 	_, _, err := c.api.Jobs().DeregisterOpts(jobID, &api.DeregisterOptions{Purge: purge, NoShutdownDelay: true}, opts)
 	if err != nil && !isNotFound(err) {

@@ -14,18 +14,18 @@ import (
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
-// labelPrefix separates a gang's volumes and ports from its template's.
+// labelPrefix starts the labels of a gang's volumes and ports, to distinguish them from its template's.
 const labelPrefix = "gangd_"
 
-// applyOverrides applies a gang's overrides to a lane's task group. gang.Overrides.Profile must cover every field
-// that it reads. Nomad interpolates the job with the lane's identity, so no unvalidated text from a tenant may enter
-// the job.
+// applyOverrides applies a gang's overrides to a lane's task group. Gangs with equal profiles share lanes, so
+// gang.Overrides.Profile must cover every field that this function reads. No unvalidated text from a tenant may enter
+// the job, because Nomad interpolates the job with the lane's identity.
 func applyOverrides(group *api.TaskGroup, o *gang.Overrides) {
 	if o == nil {
 		return
 	}
 	task := group.Tasks[0]
-	// If the template has since withdrawn a volume, the keeper refuses the gang.
+	// The template may no longer allow one of the volumes. None is added then, and the keeper refuses the gang.
 	if settings, _ := taskconfig.Parse(task.Config); settings.Overrides.CheckVolumes(o) == nil {
 		addVolumes(group, o)
 	}
@@ -43,10 +43,11 @@ func applyOverrides(group *api.TaskGroup, o *gang.Overrides) {
 	overrideResources(task.Resources, o)
 }
 
+// uniqueVariable matches the Nomad variables whose values differ between lanes.
 var uniqueVariable = regexp.MustCompile(`NOMAD_(SHORT_)?(ALLOC|JOB|JOB_PARENT)_(ID|NAME)`)
 
-// markSingleUse keeps a lane from being reset for another gang if its job has ports or services, or has Nomad
-// insert an ID into paths or files, which the gangs would then share.
+// markSingleUse keeps a lane from being reused for another gang if the two gangs would then share something. That is
+// the case if the job has ports or services, or makes Nomad insert an allocation or job ID into paths or files.
 func markSingleUse(job *api.Job) {
 	group := job.TaskGroups[0]
 	hasPorts := func(n *api.NetworkResource) bool { return len(n.ReservedPorts)+len(n.DynamicPorts) > 0 }
@@ -57,8 +58,8 @@ func markSingleUse(job *api.Job) {
 }
 
 // scaleResources applies the template's CPU and memory per GPU.
-func scaleResources(r *api.Resources, perGPU gang.Need, o LaneRequest) {
-	if n := o.Overrides.ScaleNeed(need(r), perGPU, len(o.UUIDs)); n != need(r) {
+func scaleResources(r *api.Resources, perGPU gang.Need, req LaneRequest) {
+	if n := req.Overrides.ScaleNeed(needOf(r), perGPU, len(req.UUIDs)); n != needOf(r) {
 		r.CPU = new(n.CPUMHz)
 		r.MemoryMB = new(n.MemoryMiB)
 		if value(r.MemoryMaxMB) > 0 {
@@ -68,7 +69,7 @@ func scaleResources(r *api.Resources, perGPU gang.Need, o LaneRequest) {
 }
 
 func overrideResources(r *api.Resources, o *gang.Overrides) {
-	n := o.Need(need(r))
+	n := o.Need(needOf(r))
 	if o.Resources.CPUMHz > 0 || o.Resources.Cores > 0 {
 		r.CPU = new(n.CPUMHz)
 		r.Cores = new(n.Cores)
@@ -80,11 +81,11 @@ func overrideResources(r *api.Resources, o *gang.Overrides) {
 		r.MemoryMB = new(n.MemoryMiB)
 		r.MemoryMaxMB = nil
 		if value(r.SecretsMB) >= n.MemoryMiB {
-			r.SecretsMB = nil // Nomad would reject the job
+			r.SecretsMB = nil // Nomad rejects a secrets directory that is as large as the task's memory
 		}
 	}
 	if o.MemoryMaxMiB > 0 {
-		r.MemoryMaxMB = new(max(o.MemoryMaxMiB, n.MemoryMiB)) // the template's memory may have grown
+		r.MemoryMaxMB = new(max(o.MemoryMaxMiB, n.MemoryMiB)) // the template's memory may have been raised above the gang's maximum
 	}
 }
 
@@ -99,7 +100,7 @@ func addVolumes(group *api.TaskGroup, o *gang.Overrides) {
 		access, attachment := o.VolumeModes(v.Name)
 		group.Volumes[label] = &api.VolumeRequest{
 			Name: label, Type: "host", Source: v.Name, AccessMode: access, AttachmentMode: attachment,
-			ReadOnly: v.ReadOnly && access != gang.AccessWriter, // Nomad would never place that; the mount stays read-only
+			ReadOnly: v.ReadOnly && access != gang.AccessWriter, // Nomad never places a read-only request in this mode; the mount is still read-only
 		}
 		task.VolumeMounts = append(task.VolumeMounts, &api.VolumeMount{Volume: &label, Destination: new(gang.VolumePath(v.Name)), ReadOnly: &v.ReadOnly})
 	}
@@ -136,13 +137,13 @@ func addPorts(group *api.TaskGroup, ports map[string]int) {
 		if port.Value == 0 {
 			network.DynamicPorts = append(network.DynamicPorts, port)
 			task.Env[gang.PortPrefix+name] = "${NOMAD_PORT_" + port.Label + "}"
-		} else if !reserves(slices.Concat(group.Networks, task.Resources.Networks), port.Value) { // Nomad rejects duplicates
+		} else if !reservesPort(slices.Concat(group.Networks, task.Resources.Networks), port.Value) { // Nomad rejects duplicates
 			network.ReservedPorts = append(network.ReservedPorts, port)
 		}
 	}
 }
 
-func reserves(networks []*api.NetworkResource, port int) bool {
+func reservesPort(networks []*api.NetworkResource, port int) bool {
 	return slices.ContainsFunc(networks, func(n *api.NetworkResource) bool {
 		return slices.ContainsFunc(n.ReservedPorts, func(p api.Port) bool { return p.Value == port })
 	})

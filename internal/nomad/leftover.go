@@ -10,9 +10,9 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Leftover is a lane's dispatched job that was stopped, but that Nomad will not collect. When a
-// client disconnects, Nomad schedules an evaluation for the end of laneLostAfter. Stopping the
-// job does not cancel it, so the job stays pending until then, even if the client returns.
+// Leftover is a lane's dispatched job that was stopped, but that Nomad will not garbage-collect. When a client
+// disconnects, Nomad schedules an evaluation for laneLostAfter later. Stopping the job does not cancel this
+// evaluation, so the job stays pending until it is due, even if the client returns.
 type Leftover struct {
 	Job  string
 	Lane gang.LaneID
@@ -23,7 +23,7 @@ type Leftover struct {
 
 // Leftovers lists the leftover jobs of the lanes for which wanted returns true. On error, it returns the jobs found so far.
 func (c *Client) Leftovers(ctx context.Context, wanted func(gang.LaneID) bool) (found []Leftover, err error) {
-	_, err = pages(ctx, api.QueryOptions{Prefix: gang.LanePrefix, Filter: `Stop == true and Status == "pending"`}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
+	_, err = listPages(ctx, api.QueryOptions{Prefix: gang.LanePrefix, Filter: `Stop == true and Status == "pending"`}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
 		stubs, meta, err := c.api.Jobs().List(opts)
 		opts = new(api.QueryOptions).WithContext(opts.Context())
 		for _, stub := range stubs {
@@ -35,7 +35,7 @@ func (c *Client) Leftovers(ctx context.Context, wanted func(gang.LaneID) bool) (
 			if err != nil && !isNotFound(err) {
 				return nil, err
 			}
-			// Any stopped job is pending until Nomad has evaluated the stop.
+			// The pending status is not enough, because every stopped job has it until Nomad has evaluated the stop.
 			if slices.ContainsFunc(evaluations, awaitsLostAfter) {
 				mayRun, err := c.mayRun(stub.ID, opts)
 				if err != nil {

@@ -13,9 +13,9 @@ import (
 	"github.com/gangd/gangd/internal/nomad/feasibility"
 )
 
-// nodeRequests limits concurrent requests for single nodes. They are needed because Nomad's node list lacks metadata
-// and devices.
-const nodeRequests = 8
+// maxConcurrentReads limits concurrent requests for single nodes or templates. Nodes are read one by one because
+// Nomad's node list lacks metadata and devices.
+const maxConcurrentReads = 8
 
 // Nomad's node statuses.
 const (
@@ -127,7 +127,7 @@ func (w *nodeWire) node() Node {
 	}
 	for _, group := range w.NodeResources.Devices {
 		if group.Vendor+"/"+group.Type+"/" != deviceGroup && (!isShared(group.Attributes) || pinsByID.Unmet(n.Properties) != "") {
-			continue // another plugin may list the same GPU
+			continue // not a group in which lanes can be pinned, although it may list the same GPUs
 		}
 		for _, instance := range group.Instances {
 			n.Devices = append(n.Devices, Device{
@@ -140,13 +140,13 @@ func (w *nodeWire) node() Node {
 	return n
 }
 
-// duplicateGroups finds GPUs that can be double-booked: Nomad accounts for
-// devices by group, not by ID.
-func (w *nodeWire) duplicateGroups(ours []Device) (names []string) {
+// duplicateGroups returns the names of other plugins' device groups that list any of gangd's GPUs. Such a GPU can be
+// double-booked, because Nomad accounts for devices by group, not by ID.
+func (w *nodeWire) duplicateGroups(gangdDevices []Device) (names []string) {
 	for _, group := range w.NodeResources.Devices {
 		kind := group.Vendor + "/" + group.Type + "/"
 		for _, instance := range group.Instances {
-			if kind != deviceGroup && !isShared(group.Attributes) && slices.ContainsFunc(ours, func(d Device) bool { return d.ID == instance.ID }) {
+			if kind != deviceGroup && !isShared(group.Attributes) && slices.ContainsFunc(gangdDevices, func(d Device) bool { return d.ID == instance.ID }) {
 				names = append(names, kind+group.Name)
 				break
 			}
@@ -155,23 +155,24 @@ func (w *nodeWire) duplicateGroups(ours []Device) (names []string) {
 	return names
 }
 
-// nodes reads all nodes with their metadata and devices, using one request for each node that is not cached. It also
-// returns the Raft index up to which the result is complete. It omits nodes that are deregistered during the call.
-func (c *Client) nodes(ctx context.Context) ([]*nodeWire, uint64, error) {
+// listNodes reads all nodes with their metadata and devices, using one request for each node that is not cached. It
+// also returns the Raft index up to which the result is complete. It omits nodes that are deregistered during the
+// call.
+func (c *Client) listNodes(ctx context.Context) ([]*nodeWire, uint64, error) {
 	stubs, index, err := c.nodeStubs(ctx)
 	if err != nil {
 		return nil, 0, err
 	}
 	found := make([]*nodeWire, len(stubs))
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(nodeRequests)
+	group.SetLimit(maxConcurrentReads)
 	for i, stub := range stubs {
 		found[i] = c.knownNodes.get(stub.ID, stub.ModifyIndex)
 		if found[i] != nil {
 			continue
 		}
 		group.Go(func() (err error) {
-			found[i], err = c.node(ctx, stub.ID)
+			found[i], err = c.readNode(ctx, stub.ID)
 			return err
 		})
 	}
@@ -196,7 +197,7 @@ type nodeStub struct {
 
 func (c *Client) nodeStubs(ctx context.Context) ([]nodeStub, uint64, error) {
 	var stubs []nodeStub
-	index, err := pages(ctx, api.QueryOptions{}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
+	index, err := listPages(ctx, api.QueryOptions{}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
 		var page []nodeStub
 		meta, err := c.api.Raw().Query("/v1/nodes", &page, opts)
 		stubs = append(stubs, page...)
@@ -217,9 +218,9 @@ func (c *Client) nodeIDs(ctx context.Context) ([]string, uint64, error) {
 	return ids, index, err
 }
 
-// node returns nil if there is no such node.
-func (c *Client) node(ctx context.Context, id string) (*nodeWire, error) {
-	opts, cancel := query(ctx, requestTimeout)
+// readNode reads one node from Nomad. It returns nil if there is no such node.
+func (c *Client) readNode(ctx context.Context, id string) (*nodeWire, error) {
+	opts, cancel := queryOptions(ctx, requestTimeout)
 	defer cancel()
 	wire := new(nodeWire)
 	_, err := c.api.Raw().Query("/v1/node/"+url.PathEscape(id), wire, opts)

@@ -2,8 +2,8 @@ package nomad
 
 import "sync"
 
-// nodeCache keeps the last version of each node across watches. Nomad's list lacks devices and
-// metadata, so without it each failover and each broken stream costs one request per node.
+// nodeCache keeps the last version of each node across watches. Nomad's node list lacks devices and metadata. Without
+// the cache, each failover and each broken stream would therefore cost one request per node.
 type nodeCache struct {
 	mu    sync.Mutex
 	nodes map[string]*nodeWire

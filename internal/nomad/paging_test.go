@@ -10,18 +10,18 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// The Raft index of a new server passes 100 during this test, where the text
-// order of page tokens departs from their numeric order.
-func TestListsAreCompleteWhenIndexesDifferInLength(t *testing.T) {
+// The Raft index of a new server passes 100 during this test. From there on, page tokens sort differently as text
+// than as numbers.
+func TestLists_CompleteWhenRaftIndexesDifferInLength(t *testing.T) {
 	server, err := newAgent(false)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(server.remove)
-	direct := open(t, server)
+	direct := openClient(t, server)
 	const jobs = 45
 	for i := range jobs {
-		job := template(gang.LaneJobID("t", "n", gang.LaneID(fmt.Sprint(i))), "true")
+		job := newTemplate(gang.LaneJobID("t", "n", gang.LaneID(fmt.Sprint(i))), "true")
 		job.ParameterizedJob = nil
 		if _, _, err := direct.api.Jobs().Register(job, nil); err != nil {
 			t.Fatal(err)
@@ -40,18 +40,18 @@ func TestListsAreCompleteWhenIndexesDifferInLength(t *testing.T) {
 		r.SetURL(target)
 		if q := r.Out.URL.Query(); q.Has("per_page") {
 			if r.In.URL.Path == "/v1/allocations" {
-				t.Error("allocations are paged, but have the same tokens as evaluations")
+				t.Error("allocations are paged, although their page tokens are as unreliable as those of evaluations")
 			}
 			q.Set("per_page", "2")
 			r.Out.URL.RawQuery = q.Encode()
 		}
 	}})
 	defer smallPages.Close()
-	c := open(t, &agent{addr: smallPages.URL})
+	c := openClient(t, &agent{addr: smallPages.URL})
 	if blocked, _, err := c.blockedChildren(t.Context()); err != nil || len(blocked) != jobs {
-		t.Fatalf("%d of %d blocked jobs, error %v", len(blocked), jobs, err)
+		t.Fatalf("listed %d of %d blocked jobs, error %v", len(blocked), jobs, err)
 	}
 	if all, err := c.Snapshot(t.Context()); err != nil || len(all.Lanes) != jobs {
-		t.Errorf("%d of %d lanes, error %v", len(all.Lanes), jobs, err)
+		t.Errorf("listed %d of %d lanes, error %v", len(all.Lanes), jobs, err)
 	}
 }

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// childMark separates the parent's ID from the unique suffix in the ID of a dispatched job.
-	childMark = "/dispatch-"
+	// childSeparator separates the parent's ID from the unique suffix in the ID of a dispatched job.
+	childSeparator = "/dispatch-"
 	// metaVersion is the meta key in which a pinned parent records its template's version.
 	metaVersion = "gangd_template_version"
 	// deviceGroup is the vendor and type under which the device plugin lists
@@ -26,9 +26,9 @@ const (
 	// lanes and default-priority jobs do not preempt each other either. Operators can give a job a higher priority to
 	// run it before gangs.
 	lanePriority = 50
-	// preemptionStep is how much lower a priority must be for Nomad to preempt
-	// it (scheduler/preemption.go of Nomad 1.6).
-	preemptionStep = 10
+	// preemptionPriorityGap is how much lower a job's priority must be for Nomad to preempt the job
+	// (scheduler/preemption.go of Nomad 1.6).
+	preemptionPriorityGap = 10
 )
 
 // LaneRequest describes a lane to open.
@@ -44,8 +44,8 @@ type LaneRequest struct {
 	Overrides *gang.Overrides
 }
 
-// job returns the ID of the lane's pinned parent.
-func (o LaneRequest) job() string { return gang.LaneJobID(o.Template, o.Node, o.Lane) }
+// jobID returns the ID of the lane's pinned parent.
+func (req LaneRequest) jobID() string { return gang.LaneJobID(req.Template, req.Node, req.Lane) }
 
 // LaneOf returns the parent job ID and the lane for the ID of a pinned parent or a dispatched child. It is the
 // inverse of gang.LaneJobID.
@@ -55,7 +55,7 @@ func LaneOf(jobID string) (parent string, lane gang.LaneID, ok bool) {
 	}
 	// A template name may contain any character. Neither a lane ID nor Nomad's suffix for a child contains a dot.
 	parent = jobID
-	if i := strings.LastIndex(jobID, childMark); i > strings.LastIndexByte(jobID, '.') {
+	if i := strings.LastIndex(jobID, childSeparator); i > strings.LastIndexByte(jobID, '.') {
 		parent = jobID[:i]
 	}
 	i := strings.LastIndexByte(parent, '.')
@@ -65,40 +65,40 @@ func LaneOf(jobID string) (parent string, lane gang.LaneID, ok bool) {
 	return parent, gang.LaneID(parent[i+1:]), true
 }
 
-func (o LaneRequest) validate() error {
+func (req LaneRequest) validate() error {
 	switch {
-	case o.Lane == "" || strings.ContainsAny(string(o.Lane), "./ "):
-		return fmt.Errorf("open lane %q: invalid lane ID", o.Lane)
-	case o.Node == "":
-		return fmt.Errorf("open lane %s: no node specified", o.Lane)
-	case len(o.UUIDs) == 0:
-		return fmt.Errorf("open lane %s: no GPU specified", o.Lane)
+	case req.Lane == "" || strings.ContainsAny(string(req.Lane), "./ "):
+		return fmt.Errorf("open lane %q: invalid lane ID", req.Lane)
+	case req.Node == "":
+		return fmt.Errorf("open lane %s: no node specified", req.Lane)
+	case len(req.UUIDs) == 0:
+		return fmt.Errorf("open lane %s: no GPU specified", req.Lane)
 	}
-	// Nomad treats device requests as a set keyed by name.
-	sorted := slices.Sorted(slices.Values(o.UUIDs))
-	if len(slices.Compact(sorted)) != len(o.UUIDs) || slices.Contains(o.UUIDs, "") {
-		return fmt.Errorf("open lane %s: duplicate GPUs in %q", o.Lane, o.UUIDs)
+	// Nomad treats device requests as a set keyed by name, so a duplicate would not get a GPU.
+	sorted := slices.Sorted(slices.Values(req.UUIDs))
+	if len(slices.Compact(sorted)) != len(req.UUIDs) || slices.Contains(req.UUIDs, "") {
+		return fmt.Errorf("open lane %s: duplicate GPUs in %q", req.Lane, req.UUIDs)
 	}
 	return nil
 }
 
-// pinned turns a validated template into the pinned parent of one lane. It modifies and returns job.
-func pinned(job *api.Job, o LaneRequest) (*api.Job, error) {
+// pinTemplate turns a validated template into the pinned parent of one lane. It modifies and returns job.
+func pinTemplate(job *api.Job, req LaneRequest) (*api.Job, error) {
 	if len(job.TaskGroups) != 1 || len(job.TaskGroups[0].Tasks) != 1 || job.ParameterizedJob == nil {
 		return nil, errors.New("pin a job: the template was not validated")
 	}
 	version := value(job.JobModifyIndex)
 	clearServerFields(job)
-	job.ID = new(o.job())
+	job.ID = new(req.jobID())
 	job.Name = job.ID
 	job.Priority = new(lanePriority)
 	if job.Meta == nil {
 		job.Meta = make(map[string]string)
 	}
 	job.Meta[metaVersion] = strconv.FormatUint(version, 10)
-	// Nomad visits every node, and checks the job's first constraint first. With the pin in that position, it checks
-	// nothing else on other nodes, so any other failure reason comes from the pinned node.
-	job.Constraints = slices.Insert(job.Constraints, 0, api.NewConstraint("${node.unique.id}", "=", o.Node))
+	// Put the node constraint first. Nomad visits every node, and stops at the first constraint that the node fails.
+	// Any other failure reason therefore comes from the pinned node.
+	job.Constraints = slices.Insert(job.Constraints, 0, api.NewConstraint("${node.unique.id}", "=", req.Node))
 
 	group := job.TaskGroups[0]
 	if group.EphemeralDisk != nil {
@@ -114,13 +114,13 @@ func pinned(job *api.Job, o LaneRequest) (*api.Job, error) {
 	if task.Resources == nil {
 		task.Resources = new(api.Resources)
 	}
-	scaleResources(task.Resources, new(validator).needPerGPU(job), o)
-	applyOverrides(group, o.Overrides)
-	if o.Overrides != nil {
+	scaleResources(task.Resources, new(validator).needPerGPU(job), req)
+	applyOverrides(group, req.Overrides)
+	if req.Overrides != nil {
 		markSingleUse(job)
 	}
 	task.Resources.Devices = nil
-	for _, uuid := range o.UUIDs {
+	for _, uuid := range req.UUIDs {
 		task.Resources.Devices = append(task.Resources.Devices, &api.RequestedDevice{Name: deviceGroup + uuid, Count: new(uint64(1))})
 	}
 	return job, nil

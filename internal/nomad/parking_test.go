@@ -22,6 +22,6 @@ func TestCheckTemplate_ParkMemoryIsPartOfMemory(t *testing.T) {
 		t.Error(err)
 	}
 	if err := checkTemplate(parkingTemplate(1024), Driver); err == nil || !strings.Contains(err.Error(), "park_memory: 1024MiB must be less") {
-		t.Errorf("a budget of all the task's memory: %v", err)
+		t.Errorf("park_memory equal to the task's memory: got %v, want an error about park_memory", err)
 	}
 }

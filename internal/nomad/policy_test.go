@@ -24,7 +24,7 @@ func TestACLPolicy_GrantsOnlyWhatGangdNeeds(t *testing.T) {
 	if err := a.awaitGPUs(); err != nil {
 		t.Fatal(err)
 	}
-	root := open(t, a)
+	root := openClient(t, a)
 	rules, err := os.ReadFile("../../terraform/policies/gangd.nomad.policy.hcl")
 	if err != nil {
 		t.Fatal(err)
@@ -36,41 +36,41 @@ func TestACLPolicy_GrantsOnlyWhatGangdNeeds(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	register(t, root, template("policy", "exec sleep 600"))
+	register(t, root, newTemplate("policy", "exec sleep 600"))
 
-	c := open(t, &agent{addr: a.addr, token: token.SecretID})
-	identifiesTokens(t, root, c)
-	w := watch(t, c)
-	until(w, "first look", func(r Resync) bool { return len(r.Nodes) == 1 && len(r.Templates) == 1 })
+	c := openClient(t, &agent{addr: a.addr, token: token.SecretID})
+	testIdentifyWithACLs(t, root, c)
+	w := startWatch(t, c)
+	awaitEvent(w, "resync", func(r Resync) bool { return len(r.Nodes) == 1 && len(r.Templates) == 1 })
 	if _, err := c.Template(t.Context(), "policy"); err != nil {
-		t.Errorf("it cannot read a template: %v", err)
+		t.Errorf("gangd's token cannot read a template: %v", err)
 	}
 	if _, err := c.CheckScheduler(t.Context()); err != nil {
-		t.Errorf("it cannot read the scheduler's configuration: %v", err)
+		t.Errorf("gangd's token cannot read the scheduler's configuration: %v", err)
 	}
 	opened := openLane(t, c, LaneRequest{Lane: "lane0policy", Template: "policy", Node: onlyNode(t, c).ID, UUIDs: gpus[:1]})
 	eventually(t, "the lane runs", func() bool {
-		l := lane(t, c, opened.Job)
+		l := findLane(t, c, opened.Job)
 		return len(l.Children) == 1 && l.Children[0].Allocation != nil && l.Children[0].Allocation.ClientStatus == api.AllocClientStatusRunning
 	})
 	for what, try := range map[string]func() error{
-		"it drains a node": func() error {
+		"drain a node": func() error {
 			_, err := c.api.Nodes().UpdateDrain(onlyNode(t, c).ID, &api.DrainSpec{}, false, nil)
 			return err
 		},
-		"it reads ACL tokens": func() error { _, _, err := c.api.ACLTokens().List(nil); return err },
-		"it makes a namespace": func() error {
+		"read ACL tokens": func() error { _, _, err := c.api.ACLTokens().List(nil); return err },
+		"create a namespace": func() error {
 			_, err := c.api.Namespaces().Register(&api.Namespace{Name: "x"}, nil)
 			return err
 		},
-		"it reads variables": func() error { _, _, err := c.api.Variables().Read("nomad/jobs", nil); return err },
-		"it changes the scheduler": func() error {
+		"read variables": func() error { _, _, err := c.api.Variables().Read("nomad/jobs", nil); return err },
+		"configure the scheduler": func() error {
 			_, _, err := c.api.Operator().SchedulerSetConfiguration(&api.SchedulerConfiguration{}, nil)
 			return err
 		},
 	} {
 		if try() == nil {
-			t.Errorf("%s", what)
+			t.Errorf("gangd's token can %s, want it denied", what)
 		}
 	}
 }

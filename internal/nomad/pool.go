@@ -6,14 +6,14 @@ import "github.com/hashicorp/nomad/api"
 // "default", to gangd's pool. It returns a *TemplateError if the template names
 // a pool that has none of gangd's nodes.
 func assignPool(job *api.Job, pool string) error {
-	switch named := value(job.NodePool); {
+	switch templatePool := value(job.NodePool); {
 	case pool == "":
-	case named == "" || named == api.NodePoolDefault:
+	case templatePool == "" || templatePool == api.NodePoolDefault:
 		job.NodePool = &pool
-	case named != pool && named != api.NodePoolAll && pool != api.NodePoolAll:
-		var r validator
-		r.addError("job", "node_pool is %q, but gangd uses %q (nomad.node_pool); remove the attribute", named, pool)
-		return &TemplateError{Template: value(job.ID), Errors: r.errs}
+	case templatePool != pool && templatePool != api.NodePoolAll && pool != api.NodePoolAll:
+		var v validator
+		v.addError("job", "node_pool is %q, but gangd uses %q (nomad.node_pool); remove the attribute", templatePool, pool)
+		return &TemplateError{Template: value(job.ID), Errors: v.errs}
 	}
 	return nil
 }

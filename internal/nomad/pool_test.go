@@ -10,8 +10,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func TestLanesAreDispatchedInTheConfiguredPool(t *testing.T) {
-	c := open(t, nomadAgent(t))
+func TestOpenLane_UsesConfiguredNodePool(t *testing.T) {
+	c := openClient(t, nomadAgent(t))
 	if _, err := c.api.NodePools().Register(&api.NodePool{Name: "gpu"}, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -24,7 +24,7 @@ func TestLanesAreDispatchedInTheConfiguredPool(t *testing.T) {
 	} {
 		c.pool = tc.agent
 		name := fmt.Sprint("pool", i)
-		job := template(name, "true")
+		job := newTemplate(name, "true")
 		job.NodePool = &tc.template
 		register(t, c, job)
 		if tc.want == "" {

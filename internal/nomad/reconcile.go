@@ -15,7 +15,8 @@ const (
 	// nodeListsPerInterval is how often nodes are listed per reconcileInterval. Their list is much smaller than that
 	// of allocations.
 	nodeListsPerInterval = 4
-	// purgeDelay lets a burst of deregistered jobs share one list request.
+	// purgeDelay is the time from a job's deregistration to the next list of allocations. It lets a burst of
+	// deregistered jobs share one request.
 	purgeDelay = 3 * time.Second
 
 	typeJobDeregistered = "JobDeregistered"
@@ -32,9 +33,9 @@ type reconciler struct {
 }
 
 type foreignList struct {
-	others *foreignUsage
-	index  uint64
-	err    error
+	usage *foreignUsage
+	index uint64
+	err   error
 }
 
 func newReconciler(c *Client) *reconciler {
@@ -46,7 +47,7 @@ func (r *reconciler) schedule(after time.Duration) {
 	r.timer.Reset(after)
 }
 
-// observe brings the next list forward if another job was deregistered.
+// observe schedules the next list sooner if a job other than a lane was deregistered.
 func (r *reconciler) observe(b batch) {
 	for _, e := range b.Events {
 		if _, _, lane := LaneOf(e.Key); e.Type == typeJobDeregistered && !lane && time.Until(r.due) > purgeDelay {
@@ -68,8 +69,8 @@ func (r *reconciler) start(ctx context.Context) {
 	result := make(chan foreignList, 1)
 	r.result = result
 	go func() {
-		others, index, err := r.client.foreign(ctx)
-		result <- foreignList{others, index, err}
+		usage, index, err := r.client.listForeign(ctx)
+		result <- foreignList{usage, index, err}
 	}()
 }
 
@@ -81,18 +82,18 @@ func (r *reconciler) finish(list foreignList, t *translator, emit func(Event)) {
 		r.client.log.Warn("failed to reconcile the allocations of other jobs; will retry", "error", list.err)
 		return
 	}
-	for _, n := range t.replaceForeign(list.others, list.index) {
+	for _, n := range t.replaceForeign(list.usage, list.index) {
 		emit(NodeChanged{n})
 	}
 }
 
 // replaceForeign replaces the foreign usage with the result of a complete list, and returns the nodes whose usage changed.
-func (t *translator) replaceForeign(others *foreignUsage, index uint64) (changed []Node) {
-	t.others = others
+func (t *translator) replaceForeign(usage *foreignUsage, index uint64) (changed []Node) {
+	t.foreign = usage
 	t.listed.foreign = index
 	for _, id := range slices.Sorted(maps.Keys(t.withGPUs)) {
 		n := t.withGPUs[id]
-		used := others.on(id)
+		used := usage.onNode(id)
 		if old := n.Foreign; old.Occupied != used.Occupied || old.CPUMHz != used.CPUMHz || old.MemoryMiB != used.MemoryMiB || !maps.Equal(old.Devices, used.Devices) {
 			n.Foreign = used
 			t.withGPUs[id] = n
@@ -130,8 +131,8 @@ func (c *Client) pollNodes(ctx context.Context) <-chan nodeList {
 	return lists
 }
 
-// unlisted returns the known nodes that are missing from list, except those that are newer than the list.
-func (t *translator) unlisted(list nodeList) []string {
+// unlistedNodes returns the known nodes that are missing from list, except those that are newer than the list.
+func (t *translator) unlistedNodes(list nodeList) []string {
 	missing := maps.Clone(t.nodes)
 	for _, id := range list.ids {
 		delete(missing, id)

@@ -12,27 +12,27 @@ import (
 	"github.com/hashicorp/nomad/api"
 )
 
-// runAndPurge expects w to see an ordinary job take a GPU, and release it when purged.
+// runAndPurge runs an ordinary job on a GPU and then purges it. It checks that w reports the GPU as used, and then as released.
 func runAndPurge(t *testing.T, c *Client, w *watcher) {
-	until(w, "resync", func(Resync) bool { return true })
-	job := template(t.Name(), "exec sleep 600")
+	awaitEvent(w, "resync", func(Resync) bool { return true })
+	job := newTemplate(t.Name(), "exec sleep 600")
 	job.ParameterizedJob = nil
 	job.TaskGroups[0].Tasks[0].Resources.Devices = []*api.RequestedDevice{{Name: deviceGroup + gpus[3], Count: new(uint64(1))}}
 	register(t, c, job)
-	until(w, "used GPU", func(e NodeChanged) bool { return e.Foreign.Devices[gpus[3]] == t.Name() })
+	awaitEvent(w, "used GPU", func(e NodeChanged) bool { return e.Foreign.Devices[gpus[3]] == t.Name() })
 	if err := c.deregister(t.Context(), t.Name(), true); err != nil {
 		t.Fatal(err)
 	}
-	until(w, "released GPU", func(e NodeChanged) bool { return len(e.Foreign.Devices) == 0 && e.Foreign.MemoryMiB == 0 })
+	awaitEvent(w, "released GPU", func(e NodeChanged) bool { return len(e.Foreign.Devices) == 0 && e.Foreign.MemoryMiB == 0 })
 }
 
-func TestAPurgedJobReleasesItsResources(t *testing.T) {
-	c := open(t, nomadAgent(t))
+func TestWatch_PurgedJobReleasesItsResources(t *testing.T) {
+	c := openClient(t, nomadAgent(t))
 	c.reconcileEvery = time.Hour
-	runAndPurge(t, c, watch(t, c))
+	runAndPurge(t, c, startWatch(t, c))
 }
 
-func TestMissedAllocationEventsAreReconciled(t *testing.T) {
+func TestWatch_ReconcilesMissedAllocationEvents(t *testing.T) {
 	a := nomadAgent(t)
 	target, err := url.Parse(a.addr)
 	if err != nil {
@@ -46,9 +46,9 @@ func TestMissedAllocationEventsAreReconciled(t *testing.T) {
 		}
 	}})
 	t.Cleanup(lossy.Close)
-	c := open(t, &agent{addr: lossy.URL})
+	c := openClient(t, &agent{addr: lossy.URL})
 	c.reconcileEvery = 50 * time.Millisecond
-	runAndPurge(t, c, watch(t, c))
+	runAndPurge(t, c, startWatch(t, c))
 }
 
 func TestReconciler_RunsEarlyOnlyForOtherJobs(t *testing.T) {
@@ -56,20 +56,20 @@ func TestReconciler_RunsEarlyOnlyForOtherJobs(t *testing.T) {
 		r := newReconciler(&Client{reconcileEvery: time.Hour})
 		r.observe(batch{Events: []rawEvent{{Topic: topicJob, Type: typeJobDeregistered, Key: job}}})
 		if soon := time.Until(r.due) <= purgeDelay; soon != want {
-			t.Errorf("%s: reconciles soon: %t", job, soon)
+			t.Errorf("after deregistering %s: reconciles early = %t, want the opposite", job, soon)
 		}
 	}
 }
 
-func TestUnlistedNodesAreGoneUnlessNewerThanTheList(t *testing.T) {
+func TestUnlistedNodes_OmitsNodesNewerThanTheList(t *testing.T) {
 	known := translator{nodes: map[string]uint64{"listed": 5, "purged": 6, "joined later": 11}}
-	got := known.unlisted(nodeList{ids: []string{"listed", "not seen yet"}, index: 10})
+	got := known.unlistedNodes(nodeList{ids: []string{"listed", "not seen yet"}, index: 10})
 	if want := []string{"purged"}; !slices.Equal(got, want) {
 		t.Errorf("unlisted nodes: %q, want %q", got, want)
 	}
 }
 
-func TestANodeThatDisappearsWithoutAnEventIsGone(t *testing.T) {
+func TestWatch_ReportsNodeRemovedWithoutEvent(t *testing.T) {
 	target, err := url.Parse(nomadAgent(t).addr)
 	if err != nil {
 		t.Fatal(err)
@@ -82,17 +82,17 @@ func TestANodeThatDisappearsWithoutAnEventIsGone(t *testing.T) {
 		}
 	}})
 	t.Cleanup(proxy.Close)
-	c := open(t, &agent{addr: proxy.URL})
+	c := openClient(t, &agent{addr: proxy.URL})
 	c.reconcileEvery = 200 * time.Millisecond
-	w := watch(t, c)
-	all := until(w, "resync", func(Resync) bool { return true })
+	w := startWatch(t, c)
+	all := awaitEvent(w, "resync", func(Resync) bool { return true })
 	hidden.Store(true)
-	until(w, "removed node", func(e NodeGone) bool { return e.ID == all.Nodes[0].ID })
+	awaitEvent(w, "removed node", func(e NodeGone) bool { return e.ID == all.Nodes[0].ID })
 }
 
 func TestAddPlacements_WaitsForCommit(t *testing.T) {
-	c := open(t, nomadAgent(t))
-	register(t, c, template(t.Name(), "true"))
+	c := openClient(t, nomadAgent(t))
+	register(t, c, newTemplate(t.Name(), "true"))
 	old, _, err := c.api.Jobs().Info(t.Name(), nil)
 	if err != nil {
 		t.Fatal(err)
@@ -105,7 +105,7 @@ func TestAddPlacements_WaitsForCommit(t *testing.T) {
 		event, err = c.addPlacements(t.Context(), early)
 	}()
 	time.Sleep(200 * time.Millisecond) // lets a read that does not wait see the old version
-	register(t, c, template(t.Name(), "false"))
+	register(t, c, newTemplate(t.Name(), "false"))
 	<-done
 	if p := event.(TemplateChanged).Placement; err != nil || p == nil || p.Version < early.Version {
 		t.Errorf("placement %+v, error %v; want version %d or later", p, err, early.Version)

@@ -80,7 +80,7 @@ func (c *Client) placement(ctx context.Context, name string) (*TemplatePlacement
 // awaitVersion waits until reads return at least this version of a job. Nomad
 // publishes an event before it commits the change, so a prompt read can miss it.
 func (c *Client) awaitVersion(ctx context.Context, name string, version uint64) error {
-	opts, cancel := query(ctx, requestTimeout)
+	opts, cancel := queryOptions(ctx, requestTimeout)
 	defer cancel()
 	opts.WaitIndex = max(version, 1) - 1
 	if _, _, err := c.api.Jobs().Info(name, opts); err != nil && !isNotFound(err) {
@@ -102,7 +102,7 @@ func (c *Client) addPlacements(ctx context.Context, event Event) (Event, error) 
 		event = e
 	case Resync:
 		group, ctx := errgroup.WithContext(ctx)
-		group.SetLimit(nodeRequests)
+		group.SetLimit(maxConcurrentReads)
 		for i := range e.Templates {
 			group.Go(func() (err error) {
 				e.Templates[i].Placement, err = c.placement(ctx, e.Templates[i].Name)

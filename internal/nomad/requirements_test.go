@@ -10,9 +10,9 @@ import (
 	"github.com/gangd/gangd/internal/nomad/feasibility"
 )
 
-// TestFeasibilityAgreesWithNomad compares each prediction with the plan of a real scheduler.
-func TestFeasibilityAgreesWithNomad(t *testing.T) {
-	c := open(t, nomadAgent(t))
+// The test compares each prediction with the plan of a real Nomad scheduler.
+func TestFeasibility_AgreesWithNomad(t *testing.T) {
+	c := openClient(t, nomadAgent(t))
 	node := onlyNode(t, c).Properties
 	changes := map[string]func(*api.Job){
 		"datacenter wildcard": func(j *api.Job) { j.Datacenters = []string{"x", "d*1"} },
@@ -42,7 +42,7 @@ func TestFeasibilityAgreesWithNomad(t *testing.T) {
 	}
 	outcomes := make(map[bool]int)
 	for name, change := range changes {
-		job := template("feasibility", "true")
+		job := newTemplate("feasibility", "true")
 		job.ParameterizedJob = nil
 		change(job)
 		plan, _, err := c.api.Jobs().Plan(job, false, nil)
@@ -57,33 +57,33 @@ func TestFeasibilityAgreesWithNomad(t *testing.T) {
 		}
 	}
 	if outcomes[true] < 50 || outcomes[false] < 50 {
-		t.Errorf("the cases are one-sided: %v", outcomes)
+		t.Errorf("cases by feasibility: %v, want at least 50 of each", outcomes)
 	}
 }
 
 func TestLaneBlocked_DetectsTemplateMismatch(t *testing.T) {
-	c := open(t, nomadAgent(t))
-	w := watch(t, c)
-	until(w, "resync", func(Resync) bool { return true })
+	c := openClient(t, nomadAgent(t))
+	w := startWatch(t, c)
+	awaitEvent(w, "resync", func(Resync) bool { return true })
 	eventually(t, "earlier tests have freed the GPUs", func() bool {
 		live, _, err := c.api.Allocations().List(&api.QueryOptions{Namespace: allNamespaces, Filter: foreignFilter})
 		return err == nil && len(live) == 0
 	})
-	disk := template("muchdisk", "true")
-	memory := template("muchmemory", "true")
+	disk := newTemplate("muchdisk", "true")
+	memory := newTemplate("muchmemory", "true")
 	disk.TaskGroups[0].EphemeralDisk = &api.EphemeralDisk{SizeMB: new(1 << 30)}
 	memory.TaskGroups[0].Tasks[0].Resources.MemoryMB = new(1 << 30)
-	constrained := template("constrained", "true").Constrain(api.NewConstraint("${meta.leaf}", "=", "another"))
+	constrained := newTemplate("constrained", "true").Constrain(api.NewConstraint("${meta.leaf}", "=", "another"))
 	for job, mismatch := range map[*api.Job]bool{disk: true, memory: false, constrained: true} {
 		register(t, c, job)
 		opened := openLane(t, c, LaneRequest{Lane: "attributed", Template: *job.ID, Node: onlyNode(t, c).ID, UUIDs: gpus[:1]})
-		if e := until(w, "block", func(e LaneBlocked) bool { return e.Job == opened.Job }); e.Mismatch != mismatch {
-			t.Errorf("%s: %+v", *job.ID, e)
+		if e := awaitEvent(w, "blocked lane", func(e LaneBlocked) bool { return e.Job == opened.Job }); e.Mismatch != mismatch {
+			t.Errorf("template %s: wrong Mismatch in %+v", *job.ID, e)
 		}
 	}
 }
 
-func TestSharedGroupsNeedANomadThatPinsByID(t *testing.T) {
+func TestNode_SharedGroupsRequirePinningByID(t *testing.T) {
 	for version, usable := range map[string]bool{"1.6.1": false, "1.6.2": true, "1.11.3+ent": true, "2.0.0-beta.1": true} {
 		var wire nodeWire
 		if err := json.Unmarshal(fmt.Appendf(nil, `{"Attributes": {"nomad.version": %q}, "NodeResources": {"Devices": [{
@@ -93,7 +93,7 @@ func TestSharedGroupsNeedANomadThatPinsByID(t *testing.T) {
 		}
 		n := wire.node()
 		if usable != (len(n.Devices) == 2) || usable && n.Devices[1].Attributes["index"].Int != 1 || n.DuplicateGroups != nil {
-			t.Errorf("Nomad %s: %+v", version, n)
+			t.Errorf("Nomad %s: got node %+v, want the shared GPUs only since 1.6.2, and no duplicate groups", version, n)
 		}
 	}
 }

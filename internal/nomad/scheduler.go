@@ -9,7 +9,7 @@ import (
 // changes it. Lanes do not preempt each other, but higher-priority jobs may preempt them. Lanes are batch jobs, so
 // they may also preempt lower-priority jobs.
 func (c *Client) CheckScheduler(ctx context.Context) (warnings []string, err error) {
-	opts, cancel := query(ctx, requestTimeout)
+	opts, cancel := queryOptions(ctx, requestTimeout)
 	defer cancel()
 	response, _, err := c.api.Operator().SchedulerGetConfiguration(opts)
 	if err != nil {
@@ -24,7 +24,7 @@ func (c *Client) CheckScheduler(ctx context.Context) (warnings []string, err err
 		kind, flag, also string
 	}{
 		{config.PreemptionConfig.BatchSchedulerEnabled, "batch", "-preempt-batch-scheduler",
-			fmt.Sprintf(", and lanes may stop other jobs of priority %d or less", lanePriority-preemptionStep)},
+			fmt.Sprintf(", and lanes may stop other jobs of priority %d or less", lanePriority-preemptionPriorityGap)},
 		{config.PreemptionConfig.SystemSchedulerEnabled, "system", "-preempt-system-scheduler", ""},
 		{config.PreemptionConfig.SysBatchSchedulerEnabled, "sysbatch", "-preempt-sysbatch-scheduler", ""},
 		{config.PreemptionConfig.ServiceSchedulerEnabled, "service", "-preempt-service-scheduler", ""},
@@ -32,7 +32,7 @@ func (c *Client) CheckScheduler(ctx context.Context) (warnings []string, err err
 		if p.enabled {
 			warnings = append(warnings, fmt.Sprintf(
 				"Nomad lets %s jobs preempt: those of priority %d or more may stop single members of gangs%s: run `nomad operator scheduler set-config %s=false`",
-				p.kind, lanePriority+preemptionStep, p.also, p.flag))
+				p.kind, lanePriority+preemptionPriorityGap, p.also, p.flag))
 		}
 	}
 	if config.RejectJobRegistration {

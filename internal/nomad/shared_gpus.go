@@ -10,12 +10,13 @@ import (
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
-// pinsByID accepts the Nomad versions that apply a ${device.ids} constraint to single
-// devices (hashicorp/nomad#18141). Servers are never older than their clients.
+// pinsByID accepts the nodes whose Nomad version applies a ${device.ids} constraint to single devices
+// (hashicorp/nomad#18141). Checking the node is enough, because servers are never older than their clients.
 var pinsByID = feasibility.Requirements{Constraints: []feasibility.Constraint{
 	{Attribute: "${attr.nomad.version}", Operator: "semver", Value: ">= 1.6.2"},
 }}.Compile()
 
+// isShared reports whether a device group with these attributes serves both lanes and ordinary jobs.
 func isShared(group map[string]DeviceAttribute) bool {
 	_, shared := group[taskconfig.SharedAttribute]
 	return shared
@@ -26,14 +27,14 @@ func attributesOf(group map[string]DeviceAttribute, uuid string) map[string]Devi
 	if !isShared(group) {
 		return group
 	}
-	own := make(map[string]DeviceAttribute)
+	attributes := make(map[string]DeviceAttribute)
 	for key, v := range group {
 		key = strings.TrimPrefix(key, uuid+".")
 		if !strings.Contains(key, ".") {
-			own[key] = v
+			attributes[key] = v
 		}
 	}
-	return own
+	return attributes
 }
 
 // trackShared records which nodes have a shared device group, because lanes on those nodes are pinned differently.

@@ -50,6 +50,7 @@ type rawEvent struct {
 	}
 }
 
+// batch is one line of Nomad's event stream, which holds the events of one Raft index.
 type batch struct {
 	Index  uint64
 	Events []rawEvent
@@ -57,15 +58,16 @@ type batch struct {
 
 // stream is a buffered subscription to Nomad's events.
 type stream struct {
-	// own receives node events and the events of the home namespace. It is closed when the stream ends, after err is set.
-	own  chan batch
-	home string
-	// all receives the events of every namespace. It is a separate channel so that a backlog does not delay lane events.
-	all chan batch
-	err error
-	// provisional is true if the home namespace did not exist when the stream was opened.
+	// ownEvents receives node events and the events of ownNamespace, which is gangd's. It is closed when the stream
+	// ends, after err is set.
+	ownEvents    chan batch
+	ownNamespace string
+	// allEvents receives the events of every namespace. It is a separate channel so that a backlog does not delay lane events.
+	allEvents chan batch
+	err       error
+	// provisional is true if ownNamespace did not exist when the stream was opened.
 	provisional bool
-	// observe, if set, is called with each batch for own as soon as it arrives.
+	// observe, if set, is called with each batch for ownEvents as soon as it arrives.
 	observe func(batch)
 }
 
@@ -78,22 +80,23 @@ var (
 // subscribe opens a stream that ends with ctx, and waits for the heartbeat that confirms it. One stream
 // serves all purposes, because Nomad encodes each event again for each subscriber.
 func (c *Client) subscribe(ctx context.Context) (*stream, error) {
-	namespace, err := c.streamScope(ctx)
+	namespace, err := c.streamNamespace(ctx)
 	if err != nil {
 		return nil, err
 	}
-	// By default, a stream starts at Nomad's oldest event, and breaks if that is evicted before
-	// it is sent, which is likely under load. An index beyond the end selects the newest.
+	// By default, a stream starts at Nomad's oldest event. It breaks if Nomad evicts that event before sending it,
+	// which is likely under load. An index beyond the end selects the newest event instead.
 	opts := api.QueryOptions{Namespace: namespace, WaitIndex: math.MaxInt64}
-	s := &stream{own: make(chan batch, maxBatches), all: make(chan batch, maxBatches), home: c.namespace, observe: c.recent.observe}
-	s.provisional = namespace != c.scope()
+	s := &stream{ownEvents: make(chan batch, maxBatches), allEvents: make(chan batch, maxBatches), ownNamespace: c.namespace, observe: c.templateCache.observe}
+	s.provisional = namespace != c.trackedNamespace()
 	opening, opened := context.WithTimeout(ctx, requestTimeout)
-	stop := c.recent.follow()
+	stop := c.templateCache.enable()
 	go func() {
-		defer close(s.own)
+		defer close(s.ownEvents)
 		defer stop()
 		defer opened()
-		s.err = fmt.Errorf("read Nomad's events: %w", s.read(ctx, c.api, opts, opened))
+		err := s.read(ctx, c.api, opts, opened)
+		s.err = fmt.Errorf("read Nomad's events: %w", err)
 	}()
 	<-opening.Done()
 	if errors.Is(opening.Err(), context.DeadlineExceeded) {
@@ -102,11 +105,12 @@ func (c *Client) subscribe(ctx context.Context) (*stream, error) {
 	return s, nil
 }
 
-// streamScope returns the namespace to subscribe to. That is gangd's namespace instead of the wildcard if it does not
-// exist yet, because recent Nomad versions expand the wildcard only once.
-func (c *Client) streamScope(ctx context.Context) (string, error) {
+// streamNamespace returns the namespace to subscribe to, which is normally the wildcard. If gangd's namespace does
+// not exist yet, it returns that namespace instead. Recent Nomad versions expand the wildcard only once, so they
+// would never send its events.
+func (c *Client) streamNamespace(ctx context.Context) (string, error) {
 	if c.namespace != api.DefaultNamespace {
-		opts, cancel := query(ctx, requestTimeout)
+		opts, cancel := queryOptions(ctx, requestTimeout)
 		defer cancel()
 		if _, _, err := c.api.Namespaces().Info(c.namespace, opts); isNotFound(err) {
 			return c.namespace, nil
@@ -114,17 +118,17 @@ func (c *Client) streamScope(ctx context.Context) (string, error) {
 			return "", fmt.Errorf("read namespace %q: %w", c.namespace, err)
 		}
 	}
-	return c.scope(), nil
+	return c.trackedNamespace(), nil
 }
 
 // read receives events until the stream ends, and returns the reason for the end.
 func (s *stream) read(ctx context.Context, client *api.Client, opts api.QueryOptions, opened func()) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	silence := time.AfterFunc(streamIdleTimeout, func() {
+	idleTimer := time.AfterFunc(streamIdleTimeout, func() {
 		cancel(fmt.Errorf("no events or heartbeats for %s", streamIdleTimeout))
 	})
-	defer silence.Stop()
+	defer idleTimer.Stop()
 	body, err := client.Raw().Response(streamPath, opts.WithContext(ctx))
 	if err != nil {
 		return errors.Join(context.Cause(ctx), err)
@@ -133,7 +137,7 @@ func (s *stream) read(ctx context.Context, client *api.Client, opts api.QueryOpt
 	lines := bufio.NewScanner(body)
 	lines.Buffer(make([]byte, 64<<10), maxBatchBytes)
 	for lines.Scan() {
-		silence.Reset(streamIdleTimeout)
+		idleTimer.Reset(streamIdleTimeout)
 		opened()
 		if err := s.handleLine(lines.Bytes()); err != nil {
 			return err
@@ -160,17 +164,17 @@ func (s *stream) handleLine(line []byte) error {
 	if len(b.Events) == 0 {
 		return nil // a heartbeat
 	}
-	if s.provisional && slices.ContainsFunc(b.Events, func(e rawEvent) bool { return e.Namespace == s.home }) {
+	if s.provisional && slices.ContainsFunc(b.Events, func(e rawEvent) bool { return e.Namespace == s.ownNamespace }) {
 		return errNamespaceCreated
 	}
-	if len(s.own) == cap(s.own) || len(s.all) == cap(s.all) {
+	if len(s.ownEvents) == cap(s.ownEvents) || len(s.allEvents) == cap(s.allEvents) {
 		return errTooSlow
 	}
-	s.all <- b
-	b.Events = slices.DeleteFunc(slices.Clone(b.Events), func(e rawEvent) bool { return e.Namespace != "" && e.Namespace != s.home })
+	s.allEvents <- b
+	b.Events = slices.DeleteFunc(slices.Clone(b.Events), func(e rawEvent) bool { return e.Namespace != "" && e.Namespace != s.ownNamespace })
 	if s.observe != nil {
 		s.observe(b)
 	}
-	s.own <- b
+	s.ownEvents <- b
 	return nil
 }

@@ -10,12 +10,12 @@ import (
 )
 
 func TestSubscribe_SkipsOlderEvents(t *testing.T) {
-	c := open(t, nomadAgent(t))
-	w := watch(t, c)
-	until(w, "resync", func(Resync) bool { return true })
-	register(t, c, template("older", "true"))
-	register(t, c, template("newer", "true"))
-	newer := until(w, "template", func(e TemplateChanged) bool { return e.Name == "newer" })
+	c := openClient(t, nomadAgent(t))
+	w := startWatch(t, c)
+	awaitEvent(w, "resync", func(Resync) bool { return true })
+	register(t, c, newTemplate("older", "true"))
+	register(t, c, newTemplate("newer", "true"))
+	newer := awaitEvent(w, "template", func(e TemplateChanged) bool { return e.Name == "newer" })
 	eventually(t, "a stream starts at the newest event", func() bool {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
@@ -23,7 +23,7 @@ func TestSubscribe_SkipsOlderEvents(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return (<-s.own).Index >= newer.Version
+		return (<-s.ownEvents).Index >= newer.Version
 	})
 }
 
@@ -34,14 +34,14 @@ func TestSubscribe_ReportsNomadsError(t *testing.T) {
 		fmt.Fprint(w, `{"Index":7,"Events":[{}]}`+"\n"+dropped)
 	}))
 	t.Cleanup(server.Close)
-	s, err := open(t, &agent{addr: server.URL}).subscribe(t.Context())
+	s, err := openClient(t, &agent{addr: server.URL}).subscribe(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if first := <-s.own; first.Index != 7 {
-		t.Errorf("first batch: %+v", first)
+	if first := <-s.ownEvents; first.Index != 7 {
+		t.Errorf("first batch = %+v, want index 7", first)
 	}
-	if _, more := <-s.own; more || !strings.HasSuffix(s.err.Error(), dropped) {
+	if _, more := <-s.ownEvents; more || !strings.HasSuffix(s.err.Error(), dropped) {
 		t.Errorf("the stream ended with %v, want Nomad's message", s.err)
 	}
 }

@@ -91,7 +91,7 @@ type ValidationError struct {
 	Problem string
 }
 
-func (f ValidationError) Error() string { return f.Where + ": " + f.Problem }
+func (e ValidationError) Error() string { return e.Where + ": " + e.Problem }
 
 // TemplateError lists all validation errors of a template.
 type TemplateError struct {
@@ -113,7 +113,7 @@ func (e *TemplateError) Error() string {
 // Template reads and validates the current version of a template. The error wraps ErrNoTemplate if the job is
 // missing, and is a *TemplateError if it is invalid.
 func (c *Client) Template(ctx context.Context, name string) (Template, error) {
-	job, err := c.template(ctx, name, 0)
+	job, err := c.readTemplate(ctx, name, 0)
 	if err != nil {
 		return Template{}, err
 	}
@@ -138,12 +138,12 @@ func (c *Client) Template(ctx context.Context, name string) (Template, error) {
 	t.Isolation = settings.Isolation
 	t.LoadTogether = settings.LoadTogether
 	t.RunnerProtocol = task.Config["protocol"] != taskconfig.ProtocolNone
-	t.Need = need(task.Resources)
+	t.Need = needOf(task.Resources)
 	return t, nil
 }
 
-// need returns the resources that Nomad reserves for a task. It excludes memory_max, which Nomad does not reserve.
-func need(r *api.Resources) gang.Need {
+// needOf returns the resources that Nomad reserves for a task. It excludes memory_max, which Nomad does not reserve.
+func needOf(r *api.Resources) gang.Need {
 	if r == nil {
 		return gang.Need{}
 	}
@@ -154,10 +154,10 @@ func need(r *api.Resources) gang.Need {
 	return n
 }
 
-// template reads and validates one version of a template, or the latest if version is 0. If the job is stopped, it
-// returns ErrNoTemplate for every version.
-func (c *Client) template(ctx context.Context, name string, version uint64) (*api.Job, error) {
-	opts, cancel := query(ctx, requestTimeout)
+// readTemplate reads and validates one version of a template, or the latest if version is 0. If the job is stopped,
+// it returns ErrNoTemplate for every version.
+func (c *Client) readTemplate(ctx context.Context, name string, version uint64) (*api.Job, error) {
+	opts, cancel := queryOptions(ctx, requestTimeout)
 	defer cancel()
 	job, _, err := c.api.Jobs().Info(name, opts)
 	switch {
@@ -183,13 +183,13 @@ func (c *Client) template(ctx context.Context, name string, version uint64) (*ap
 // earlierTemplate returns an older version of a job. By default, Nomad retains the last six versions since the job
 // was last purged.
 func (c *Client) earlierTemplate(ctx context.Context, name string, version uint64) (*api.Job, error) {
-	opts, cancel := query(ctx, requestTimeout)
+	opts, cancel := queryOptions(ctx, requestTimeout)
 	defer cancel()
-	kept, _, _, err := c.api.Jobs().Versions(name, false, opts)
+	versions, _, _, err := c.api.Jobs().Versions(name, false, opts)
 	if err != nil && !isNotFound(err) {
 		return nil, fmt.Errorf("read the versions of template %q: %w", name, err)
 	}
-	for _, job := range kept {
+	for _, job := range versions {
 		if value(job.JobModifyIndex) == version && !value(job.Stop) {
 			return job, nil
 		}
@@ -200,20 +200,20 @@ func (c *Client) earlierTemplate(ctx context.Context, name string, version uint6
 // checkTemplate validates a job as a template for the given driver. It returns nil or a *TemplateError with all
 // validation errors.
 func checkTemplate(job *api.Job, driver string) error {
-	r := &validator{driver: driver}
-	r.job(job)
-	r.perGPU = r.needPerGPU(job)
-	r.parameterized(job.ParameterizedJob)
+	v := &validator{driver: driver}
+	v.checkJob(job)
+	v.perGPU = v.needPerGPU(job)
+	v.checkParameterized(job.ParameterizedJob)
 	if len(job.TaskGroups) != 1 {
-		r.addError("job", "has %d groups: keep one, which describes a single member; gangd runs it once per node", len(job.TaskGroups))
+		v.addError("job", "has %d groups: keep one, which describes a single member; gangd runs it once per node", len(job.TaskGroups))
 	}
 	for _, group := range job.TaskGroups {
-		r.group(group)
+		v.checkGroup(group)
 	}
-	if len(r.errs) == 0 {
+	if len(v.errs) == 0 {
 		return nil
 	}
-	return &TemplateError{Template: value(job.ID), Errors: r.errs}
+	return &TemplateError{Template: value(job.ID), Errors: v.errs}
 }
 
 // validator collects the validation errors of a template.
@@ -223,159 +223,160 @@ type validator struct {
 	errs   []ValidationError
 }
 
-func (r *validator) addError(where, format string, args ...any) {
-	r.errs = append(r.errs, ValidationError{Where: where, Problem: fmt.Sprintf(format, args...)})
+func (v *validator) addError(where, format string, args ...any) {
+	v.errs = append(v.errs, ValidationError{Where: where, Problem: fmt.Sprintf(format, args...)})
 }
 
-func (r *validator) job(job *api.Job) {
+func (v *validator) checkJob(job *api.Job) {
 	if strings.HasPrefix(value(job.ID), gang.LanePrefix) {
-		r.addError("job", "the name prefix %q is reserved for lanes: rename the job", gang.LanePrefix)
+		v.addError("job", "the name prefix %q is reserved for lanes: rename the job", gang.LanePrefix)
 	}
 	if kind := value(job.Type); kind != api.JobTypeBatch {
-		r.addError("job", "type is %q: set type = \"batch\"", kind)
+		v.addError("job", "type is %q: set type = \"batch\"", kind)
 	}
 	if job.IsPeriodic() {
-		r.addError("job > periodic", "gangd decides when a gang runs: remove the block")
+		v.addError("job > periodic", "gangd decides when a gang runs: remove the block")
 	}
 	if job.IsMultiregion() {
-		r.addError("job > multiregion", "a gang runs in one region: remove the block")
+		v.addError("job > multiregion", "a gang runs in one region: remove the block")
 	}
 	if text, given := job.Meta[MetaMaxGPUs]; given {
 		if gpus, err := strconv.Atoi(text); err != nil || gpus < 1 {
-			r.addError("job > meta", "%s = %q is not a positive integer", MetaMaxGPUs, text)
+			v.addError("job > meta", "%s = %q is not a positive integer", MetaMaxGPUs, text)
 		}
 	}
 	if text, given := job.Meta[MetaEstimate]; given {
 		if d, err := timespan.Parse(text); err != nil || d <= 0 {
-			r.addError("job > meta", "%s = %q is not a valid duration: use a value such as \"5m\" or \"90s\"", MetaEstimate, text)
+			v.addError("job > meta", "%s = %q is not a valid duration: use a value such as \"5m\" or \"90s\"", MetaEstimate, text)
 		}
 	}
 }
 
-func (r *validator) needPerGPU(job *api.Job) gang.Need {
+func (v *validator) needPerGPU(job *api.Job) gang.Need {
 	amount := func(key, unit string) int {
 		n, err := strconv.ParseUint(cmp.Or(job.Meta[key], "0"), 10, 24)
 		if err != nil {
-			r.addError("job > meta", "%s = %q is not valid: use a whole number of %s, such as 8000", key, job.Meta[key], unit)
+			v.addError("job > meta", "%s = %q is not valid: use a whole number of %s, such as 8000", key, job.Meta[key], unit)
 		}
 		return int(n)
 	}
 	return gang.Need{CPUMHz: amount(MetaCPUPerGPU, "MHz"), MemoryMiB: amount(MetaMemoryPerGPU, "MiB")}
 }
 
-func (r *validator) parameterized(p *api.ParameterizedJobConfig) {
+func (v *validator) checkParameterized(p *api.ParameterizedJobConfig) {
 	if p == nil {
-		r.addError("job", "is not parameterized: add a block parameterized { meta_required = [%q] }", MetaLane)
+		v.addError("job", "is not parameterized: add a block parameterized { meta_required = [%q] }", MetaLane)
 		return
 	}
 	const where = "job > parameterized"
 	if p.Payload == "required" {
-		r.addError(where, "payload is required, but gangd sends none: set payload = \"forbidden\", and pass input in the gang's params")
+		v.addError(where, "payload is required, but gangd sends none: set payload = \"forbidden\", and pass input in the gang's params")
 	}
 	if !slices.Contains(p.MetaRequired, MetaLane) && !slices.Contains(p.MetaOptional, MetaLane) {
-		r.addError(where, "meta_required lacks %q: add it", MetaLane)
+		v.addError(where, "meta_required lacks %q: add it", MetaLane)
 	}
 	for _, key := range p.MetaRequired {
 		if key != MetaLane {
-			r.addError(where, "meta_required has %q, but gangd sets only %q: move it to the job's meta block, or pass it in the gang's params", key, MetaLane)
+			v.addError(where, "meta_required has %q, but gangd sets only %q: move it to the job's meta block, or pass it in the gang's params", key, MetaLane)
 		}
 	}
 }
 
-func (r *validator) group(g *api.TaskGroup) {
+func (v *validator) checkGroup(g *api.TaskGroup) {
 	if g == nil {
-		r.addError("job", "has an empty group: remove it")
+		v.addError("job", "has an empty group: remove it")
 		return
 	}
 	where := fmt.Sprintf("group %q", value(g.Name))
 	if g.Count != nil && *g.Count != 1 {
-		r.addError(where, "count is %d: set count = 1; the gang file sets the gang's size", *g.Count)
+		v.addError(where, "count is %d: set count = 1; the gang file sets the gang's size", *g.Count)
 	}
-	r.restart(where, g.RestartPolicy)
+	v.checkRestart(where, g.RestartPolicy)
 	if p := g.ReschedulePolicy; p == nil || value(p.Attempts) != 0 || value(p.Unlimited) {
-		r.addError(where+" > reschedule", "gangd handles rescheduling: set attempts = 0 and unlimited = false")
+		v.addError(where+" > reschedule", "gangd handles rescheduling: set attempts = 0 and unlimited = false")
 	}
 	//lint:ignore SA1019 Nomad before 1.8 has these two, and no disconnect block.
 	if g.MaxClientDisconnect != nil || g.StopAfterClientDisconnect != nil || g.Disconnect != nil {
-		r.addError(where, "gangd handles disconnected nodes: remove disconnect, max_client_disconnect and stop_after_client_disconnect")
+		v.addError(where, "gangd handles disconnected nodes: remove disconnect, max_client_disconnect and stop_after_client_disconnect")
 	}
 	if g.MaxRunDuration != nil {
-		r.addError(where, "max_run_duration would end a warm lane during a later gang: remove it, and set max_run in the gang file or the tier")
+		v.addError(where, "max_run_duration would end a warm lane during a later gang: remove it, and set max_run in the gang file or the tier")
 	}
 	if g.Scaling != nil {
-		r.addError(where+" > scaling", "gangd decides how many lanes run: remove the block")
+		v.addError(where+" > scaling", "gangd decides how many lanes run: remove the block")
 	}
 	if len(g.Tasks) != 1 {
-		r.addError(where, "has %d tasks: keep the one that runs the member, and move setup steps into its command", len(g.Tasks))
+		v.addError(where, "has %d tasks: keep the one that runs the member, and move setup steps into its command", len(g.Tasks))
 	}
 	for _, task := range g.Tasks {
-		r.task(where, task)
+		v.checkTask(where, task)
 		// Nomad copies the group's policy to a task that has none, so report only a policy that differs.
 		if task != nil && task.RestartPolicy != nil && !reflect.DeepEqual(task.RestartPolicy, g.RestartPolicy) {
-			r.restart(fmt.Sprintf("%s > task %q", where, task.Name), task.RestartPolicy)
+			v.checkRestart(fmt.Sprintf("%s > task %q", where, task.Name), task.RestartPolicy)
 		}
 	}
 }
 
-func (r *validator) task(group string, t *api.Task) {
+func (v *validator) checkTask(group string, t *api.Task) {
 	if t == nil {
-		r.addError(group, "has an empty task: remove it")
+		v.addError(group, "has an empty task: remove it")
 		return
 	}
 	where := fmt.Sprintf("%s > task %q", group, t.Name)
-	if t.Driver != r.driver {
-		r.addError(where, "driver is %q: set driver = %q", t.Driver, r.driver)
+	if t.Driver != v.driver {
+		v.addError(where, "driver is %q: set driver = %q", t.Driver, v.driver)
 	} else {
 		settings, configErrs := taskconfig.Parse(t.Config)
 		switch {
 		case (settings.RunAsTenant || settings.RunAsService) && t.User != "":
-			r.addError(where, "user cannot be combined with run_as: remove one of them")
+			v.addError(where, "user cannot be combined with run_as: remove one of them")
 		case !settings.RunAsTenant && !settings.RunAsService && settings.Overrides != nil && (t.User == "" || t.User == "root" || t.User == "0"):
-			r.addError(where, `allow_overrides requires an unprivileged user: set run_as = "tenant" in config, or set user to an account other than root`)
+			v.addError(where, `allow_overrides requires an unprivileged user: set run_as = "tenant" in config, or set user to an account other than root`)
 		}
 		if (settings.RunAsTenant || settings.Overrides != nil) && slices.ContainsFunc(t.Templates, readsTaskFile) {
-			r.addError(where+" > template", "tenants' code could replace the source, which Nomad evaluates as root: put its text in data")
+			v.addError(where+" > template", "tenants' code could replace the source, which Nomad evaluates as root: put its text in data")
 		}
-		park := settings.ParkBytes >> 20
-		memory := need(t.Resources).MemoryMiB
-		if park > 0 && park >= int64(memory) {
-			r.addError(where+" > config", "park_memory: %dMiB must be less than the task's memory of %dMiB, which includes it: raise resources.memory", park, memory)
+		parkMiB := settings.ParkBytes >> 20
+		memoryMiB := needOf(t.Resources).MemoryMiB
+		if parkMiB > 0 && parkMiB >= int64(memoryMiB) {
+			v.addError(where+" > config", "park_memory: %dMiB must be less than the task's memory of %dMiB, which includes it: raise resources.memory", parkMiB, memoryMiB)
 		}
 		if problem := taskconfig.ImageEnvProblem(t.Env); problem != "" && settings.Image != "" {
-			r.addError(where+" > env", "%s", problem)
+			v.addError(where+" > env", "%s", problem)
 		}
-		for _, f := range configErrs {
-			r.addError(where+" > config", "%v", f)
+		for _, configErr := range configErrs {
+			v.addError(where+" > config", "%v", configErr)
 		}
 	}
-	if r.perGPU.CPUMHz > 0 && need(t.Resources).Cores > 0 {
-		r.addError(where+" > resources", "cores cannot be combined with %s: remove one of them", MetaCPUPerGPU)
+	if v.perGPU.CPUMHz > 0 && needOf(t.Resources).Cores > 0 {
+		v.addError(where+" > resources", "cores cannot be combined with %s: remove one of them", MetaCPUPerGPU)
 	}
 	if t.Lifecycle != nil {
-		r.addError(where+" > lifecycle", "a member must be a main task: remove the block")
+		v.addError(where+" > lifecycle", "a member must be a main task: remove the block")
 	}
 	if t.Schedule != nil {
-		r.addError(where+" > schedule", "Nomad would stop lanes during a gang: remove the block, and use maintenance windows")
+		v.addError(where+" > schedule", "Nomad would stop lanes during a gang: remove the block, and use maintenance windows")
 	}
 	if len(t.ScalingPolicies) > 0 {
-		r.addError(where+" > scaling", "resizing would replace lanes during a gang: remove the block")
+		v.addError(where+" > scaling", "resizing would replace lanes during a gang: remove the block")
 	}
 	if t.DispatchPayload != nil {
-		r.addError(where+" > dispatch_payload", "gangd sends no payload: remove the block")
+		v.addError(where+" > dispatch_payload", "gangd sends no payload: remove the block")
 	}
 	if t.Resources != nil && len(t.Resources.Devices) > 0 {
-		r.addError(where+" > resources > device", "gangd assigns each member's GPUs: remove the block")
+		v.addError(where+" > resources > device", "gangd assigns each member's GPUs: remove the block")
 	}
 }
 
+// readsTaskFile reports whether the source of a template block may be in the task's directories, which the task can write to.
 func readsTaskFile(t *api.Template) bool {
 	source := value(value(t).SourcePath)
 	return source != "" && (!strings.HasPrefix(source, "/") || strings.Contains(source, "${NOMAD_"))
 }
 
-func (r *validator) restart(where string, p *api.RestartPolicy) {
+func (v *validator) checkRestart(where string, p *api.RestartPolicy) {
 	if p == nil || value(p.Attempts) != 0 || value(p.Mode) != api.RestartPolicyModeFail {
-		r.addError(where+" > restart", "members cannot restart individually: set attempts = 0 and mode = \"fail\"")
+		v.addError(where+" > restart", "members cannot restart individually: set attempts = 0 and mode = \"fail\"")
 	}
 }
 

@@ -55,7 +55,7 @@ func TestTaskEvent_ApptainerVariablesRejectTheTemplate(t *testing.T) {
 	for message, want := range map[string]bool{refusal: true, "no space left on device": false} {
 		event := taskEvent{Type: api.TaskDriverFailure, DisplayMessage: message}
 		if got := event.rejectsTemplate(); got != want {
-			t.Errorf("%s: got %t", message, got)
+			t.Errorf("%s: rejectsTemplate = %t, want the opposite", message, got)
 		}
 	}
 }

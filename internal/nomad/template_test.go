@@ -14,20 +14,20 @@ import (
 )
 
 func gangTemplate() *api.Job {
-	job := template("wan", "true")
+	job := newTemplate("wan", "true")
 	job.TaskGroups[0].Tasks[0].Driver = Driver
 	return job
 }
 
 func TestCheckTemplate(t *testing.T) {
 	if err := checkTemplate(gangTemplate(), Driver); err != nil {
-		t.Fatalf("a good template: %v", err)
+		t.Fatalf("a valid template was rejected: %v", err)
 	}
 	optional := gangTemplate()
 	optional.ParameterizedJob = &api.ParameterizedJobConfig{MetaOptional: []string{MetaLane, "x"}}
 	optional.TaskGroups[0].Count = nil
 	if err := checkTemplate(optional, Driver); err != nil {
-		t.Fatalf("a good template: %v", err)
+		t.Fatalf("a valid template was rejected: %v", err)
 	}
 
 	group := func(j *api.Job) *api.TaskGroup { return j.TaskGroups[0] }
@@ -56,25 +56,25 @@ func TestCheckTemplate(t *testing.T) {
 		"reschedules":          {func(j *api.Job) { group(j).ReschedulePolicy.Attempts = new(1) }, `group "member" > reschedule`},
 		"unlimited reschedule": {func(j *api.Job) { group(j).ReschedulePolicy.Unlimited = new(true) }, `group "member" > reschedule`},
 		//lint:ignore SA1019 Nomad before 1.8 has it.
-		"disconnect":       {func(j *api.Job) { group(j).MaxClientDisconnect = new(time.Minute) }, `group "member"`},
-		"max_run_duration": {func(j *api.Job) { group(j).MaxRunDuration = new(time.Hour) }, `group "member"`},
-		"group scaling":    {func(j *api.Job) { group(j).Scaling = new(api.ScalingPolicy) }, `group "member" > scaling`},
-		"task scaling":     {func(j *api.Job) { task(j).ScalingPolicies = []*api.ScalingPolicy{{}} }, `group "member" > task "member" > scaling`},
-		"a schedule":       {func(j *api.Job) { task(j).Schedule = new(api.TaskSchedule) }, `group "member" > task "member" > schedule`},
-		"two tasks":        {func(j *api.Job) { group(j).Tasks = append(group(j).Tasks, task(gangTemplate())) }, `group "member"`},
-		"another driver":   {func(j *api.Job) { task(j).Driver = "docker" }, `group "member" > task "member"`},
-		"a sidecar":        {func(j *api.Job) { task(j).Lifecycle = new(api.TaskLifecycle) }, `group "member" > task "member" > lifecycle`},
-		"task restarts":    {func(j *api.Job) { task(j).RestartPolicy = &api.RestartPolicy{Attempts: new(3)} }, `group "member" > task "member" > restart`},
-		"dispatch payload": {func(j *api.Job) { task(j).DispatchPayload = new(api.DispatchPayloadConfig) }, `group "member" > task "member" > dispatch_payload`},
-		"no command":       {func(j *api.Job) { task(j).Config = nil }, `group "member" > task "member" > config`},
-		"a typing error":   {func(j *api.Job) { task(j).Config["comand"] = "sh" }, `group "member" > task "member" > config`},
-		"a bad duration":   {func(j *api.Job) { task(j).Config["ready_timeout"] = "soon" }, `group "member" > task "member" > config`},
-		"own devices":      {func(j *api.Job) { task(j).Resources.Devices = []*api.RequestedDevice{{Name: "nvidia/gpu"}} }, `group "member" > task "member" > resources > device`},
-		"a user beside the service user": {func(j *api.Job) {
+		"disconnect":             {func(j *api.Job) { group(j).MaxClientDisconnect = new(time.Minute) }, `group "member"`},
+		"max_run_duration":       {func(j *api.Job) { group(j).MaxRunDuration = new(time.Hour) }, `group "member"`},
+		"group scaling":          {func(j *api.Job) { group(j).Scaling = new(api.ScalingPolicy) }, `group "member" > scaling`},
+		"task scaling":           {func(j *api.Job) { task(j).ScalingPolicies = []*api.ScalingPolicy{{}} }, `group "member" > task "member" > scaling`},
+		"a schedule":             {func(j *api.Job) { task(j).Schedule = new(api.TaskSchedule) }, `group "member" > task "member" > schedule`},
+		"two tasks":              {func(j *api.Job) { group(j).Tasks = append(group(j).Tasks, task(gangTemplate())) }, `group "member"`},
+		"another driver":         {func(j *api.Job) { task(j).Driver = "docker" }, `group "member" > task "member"`},
+		"a sidecar":              {func(j *api.Job) { task(j).Lifecycle = new(api.TaskLifecycle) }, `group "member" > task "member" > lifecycle`},
+		"task restarts":          {func(j *api.Job) { task(j).RestartPolicy = &api.RestartPolicy{Attempts: new(3)} }, `group "member" > task "member" > restart`},
+		"dispatch payload":       {func(j *api.Job) { task(j).DispatchPayload = new(api.DispatchPayloadConfig) }, `group "member" > task "member" > dispatch_payload`},
+		"no command":             {func(j *api.Job) { task(j).Config = nil }, `group "member" > task "member" > config`},
+		"a misspelled attribute": {func(j *api.Job) { task(j).Config["comand"] = "sh" }, `group "member" > task "member" > config`},
+		"a bad duration":         {func(j *api.Job) { task(j).Config["ready_timeout"] = "soon" }, `group "member" > task "member" > config`},
+		"a device block":         {func(j *api.Job) { task(j).Resources.Devices = []*api.RequestedDevice{{Name: "nvidia/gpu"}} }, `group "member" > task "member" > resources > device`},
+		"user combined with run_as": {func(j *api.Job) {
 			task(j).Config["run_as"] = "service"
 			task(j).User = "nobody"
 		}, `group "member" > task "member"`},
-		"tenants' code as the service user": {func(j *api.Job) {
+		"allow_overrides with the service user": {func(j *api.Job) {
 			task(j).Config["run_as"] = "service"
 			task(j).Config["allow_overrides"] = []any{"args"}
 		}, `group "member" > task "member" > config`},
@@ -87,9 +87,9 @@ func TestCheckTemplate(t *testing.T) {
 		c.mutate(job)
 		var templateErr *TemplateError
 		if err := checkTemplate(job, Driver); !errors.As(err, &templateErr) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want a TemplateError", name, err)
 		} else if len(templateErr.Errors) != 1 || templateErr.Errors[0].Where != c.where {
-			t.Errorf("%s: %q", name, templateErr.Errors)
+			t.Errorf("%s: got errors %q, want one at the changed block", name, templateErr.Errors)
 		}
 	}
 
@@ -100,7 +100,7 @@ func TestCheckTemplate(t *testing.T) {
 	group(job).Count = new(8)
 	var templateErr *TemplateError
 	if err := checkTemplate(job, Driver); !errors.As(err, &templateErr) || len(templateErr.Errors) != 3 || !strings.Contains(err.Error(), "\"wan\"") {
-		t.Errorf("three faults: %v", err)
+		t.Errorf("got %v, want three errors and the template's name", err)
 	}
 
 	// An error in a setting that a task inherits from its group is reported only once.
@@ -109,7 +109,7 @@ func TestCheckTemplate(t *testing.T) {
 	policy := *group(job).RestartPolicy
 	task(job).RestartPolicy = &policy
 	if err := checkTemplate(job, Driver); !errors.As(err, &templateErr) || len(templateErr.Errors) != 1 {
-		t.Errorf("inherited restarts: %v", err)
+		t.Errorf("inherited restart policy: got %v, want one error", err)
 	}
 }
 
@@ -128,7 +128,7 @@ func TestLaneOf_InvertsLaneJobID(t *testing.T) {
 	}
 	for _, job := range []string{"wan", "wan/dispatch-1-2", "gangd.", "gangd.x", "gangd.x.", "gangdx.a.b.c"} {
 		if p, l, ok := LaneOf(job); ok {
-			t.Errorf("LaneOf(%q) = %q, %q", job, p, l)
+			t.Errorf("LaneOf(%q) = %q, %q, want no lane", job, p, l)
 		}
 	}
 }
@@ -157,46 +157,46 @@ func TestEvaluationReason_IncludesNodeCounts(t *testing.T) {
 
 // Task events as Nomad 1.6 and a driver report them.
 var (
-	received      = taskEvent{Type: api.TaskReceived, DisplayMessage: "Task received by client"}
-	setUp         = taskEvent{Type: api.TaskSetup, DisplayMessage: "Building Task Directory"}
-	started       = taskEvent{Type: api.TaskStarted, DisplayMessage: "Task started by client"}
-	terminated    = taskEvent{Type: api.TaskTerminated, DisplayMessage: "Exit Code: 137, Signal: 9"}
-	notRestarting = taskEvent{Type: api.TaskNotRestarting, DisplayMessage: "Policy allows no restarts", FailsTask: true}
-	killing       = taskEvent{Type: api.TaskKilling, DisplayMessage: "Sent interrupt. Waiting 5s before force killing"}
-	killed        = taskEvent{Type: api.TaskKilled, DisplayMessage: "Task successfully killed"}
+	eventReceived      = taskEvent{Type: api.TaskReceived, DisplayMessage: "Task received by client"}
+	eventSetup         = taskEvent{Type: api.TaskSetup, DisplayMessage: "Building Task Directory"}
+	eventStarted       = taskEvent{Type: api.TaskStarted, DisplayMessage: "Task started by client"}
+	eventTerminated    = taskEvent{Type: api.TaskTerminated, DisplayMessage: "Exit Code: 137, Signal: 9"}
+	eventNotRestarting = taskEvent{Type: api.TaskNotRestarting, DisplayMessage: "Policy allows no restarts", FailsTask: true}
+	eventKilling       = taskEvent{Type: api.TaskKilling, DisplayMessage: "Sent interrupt. Waiting 5s before force killing"}
+	eventKilled        = taskEvent{Type: api.TaskKilled, DisplayMessage: "Task successfully killed"}
 )
 
 func TestAllocationMessage_ReportsTheCause(t *testing.T) {
 	for want, events := range map[string][]taskEvent{
-		`Failed Validation: 2 errors occurred: * failed to parse config: * No argument or block type is named "comand". Did you mean "command"?`: {received, setUp,
-			{Type: api.TaskFailedValidation, DisplayMessage: "2 errors occurred:\n\t* failed to parse config:\n\t* No argument or block type is named \"comand\". Did you mean \"command\"?\n\n"}, notRestarting},
+		`Failed Validation: 2 errors occurred: * failed to parse config: * No argument or block type is named "comand". Did you mean "command"?`: {eventReceived, eventSetup,
+			{Type: api.TaskFailedValidation, DisplayMessage: "2 errors occurred:\n\t* failed to parse config:\n\t* No argument or block type is named \"comand\". Did you mean \"command\"?\n\n"}, eventNotRestarting},
 		"Driver Failure: " + strings.Repeat("x", 303) + "…":            {{Type: api.TaskDriverFailure, DisplayMessage: strings.Repeat("x", 303) + "€uro"}},
-		`Driver Failure: config.command: "python9" is neither in PATH`: {received, setUp, {Type: api.TaskDriverFailure, DisplayMessage: `rpc error: code = Unknown desc = config.command: "python9" is neither in PATH`}, notRestarting, killing, killed},
-		"Setup Failure: failed to setup alloc":                         {received, {Type: api.TaskSetupFailure, DisplayMessage: "failed to setup alloc", FailsTask: true}, killing, killed},
-		"Failed Artifact Download: 404":                                {received, setUp, {Type: api.TaskArtifactDownloadFailed, DisplayMessage: "404"}, notRestarting},
-		"Task hook failed: template: no such file":                     {received, setUp, {Type: taskHookFailed, DisplayMessage: "template: no such file"}, notRestarting},
-		"Killing: Template failed: missing key":                        {received, setUp, {Type: api.TaskKilling, DisplayMessage: "Template failed: missing key", FailsTask: true}, killed},
-		`Terminated: Exit Code: 1, Exit Message: "rank 0 failed"`:      {received, started, {Type: "Driver", DisplayMessage: "Admitted by gangd"}, {Type: api.TaskTerminated, Message: "rank 0 failed", DisplayMessage: `Exit Code: 1, Exit Message: "rank 0 failed"`}, notRestarting},
-		"Driver: Lane 01 closed: not admitted":                         {received, started, {Type: "Driver", DisplayMessage: "Lane 01 closed: not admitted"}, terminated, notRestarting},
-		"Terminated: Exit Code: 137, Signal: 9":                        {received, setUp, started, terminated, notRestarting},
-		"Started: Task started by client":                              {received, setUp, started},
+		`Driver Failure: config.command: "python9" is neither in PATH`: {eventReceived, eventSetup, {Type: api.TaskDriverFailure, DisplayMessage: `rpc error: code = Unknown desc = config.command: "python9" is neither in PATH`}, eventNotRestarting, eventKilling, eventKilled},
+		"Setup Failure: failed to setup alloc":                         {eventReceived, {Type: api.TaskSetupFailure, DisplayMessage: "failed to setup alloc", FailsTask: true}, eventKilling, eventKilled},
+		"Failed Artifact Download: 404":                                {eventReceived, eventSetup, {Type: api.TaskArtifactDownloadFailed, DisplayMessage: "404"}, eventNotRestarting},
+		"Task hook failed: template: no such file":                     {eventReceived, eventSetup, {Type: taskHookFailed, DisplayMessage: "template: no such file"}, eventNotRestarting},
+		"Killing: Template failed: missing key":                        {eventReceived, eventSetup, {Type: api.TaskKilling, DisplayMessage: "Template failed: missing key", FailsTask: true}, eventKilled},
+		`Terminated: Exit Code: 1, Exit Message: "rank 0 failed"`:      {eventReceived, eventStarted, {Type: "Driver", DisplayMessage: "Admitted by gangd"}, {Type: api.TaskTerminated, Message: "rank 0 failed", DisplayMessage: `Exit Code: 1, Exit Message: "rank 0 failed"`}, eventNotRestarting},
+		"Driver: Lane 01 closed: not admitted":                         {eventReceived, eventStarted, {Type: "Driver", DisplayMessage: "Lane 01 closed: not admitted"}, eventTerminated, eventNotRestarting},
+		"Terminated: Exit Code: 137, Signal: 9":                        {eventReceived, eventSetup, eventStarted, eventTerminated, eventNotRestarting},
+		"Started: Task started by client":                              {eventReceived, eventSetup, eventStarted},
 	} {
 		w := allocationWire{TaskStates: map[string]taskWire{"m": {Events: events}}}
 		if got := w.message(); got != want {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
 	}
-	lost := allocationWire{foreignWire: foreignWire{ClientStatus: ClientLost}, ClientDescription: "alloc is lost", TaskStates: map[string]taskWire{"m": {Events: []taskEvent{started}}}}
+	lost := allocationWire{foreignWire: foreignWire{ClientStatus: ClientLost}, ClientDescription: "alloc is lost", TaskStates: map[string]taskWire{"m": {Events: []taskEvent{eventStarted}}}}
 	stopped := allocationWire{DesiredDescription: "job stopped"}
 	preempted := allocationWire{
 		DesiredDescription: "Preempted by alloc ID 1f2e", PreemptedByAllocation: "1f2e",
-		TaskStates: map[string]taskWire{"m": {Events: []taskEvent{killing}}},
+		TaskStates: map[string]taskWire{"m": {Events: []taskEvent{eventKilling}}},
 	}
 	if want := "preempted by Nomad for allocation 1f2e of a higher-priority job"; preempted.message() != want {
-		t.Errorf("got %q of a preempted one, want %q", preempted.message(), want)
+		t.Errorf("message of a preempted allocation = %q, want %q", preempted.message(), want)
 	}
 	if lost.message() != "alloc is lost" || stopped.message() != "job stopped" {
-		t.Errorf("got %q of a lost one, %q of a stopped one", lost.message(), stopped.message())
+		t.Errorf("got %q for a lost allocation and %q for a stopped one, want the servers' descriptions", lost.message(), stopped.message())
 	}
 }
 
@@ -211,7 +211,7 @@ func TestNode_IgnoresDevicesOfOtherPlugins(t *testing.T) {
 		t.Fatal(err)
 	}
 	if d := wire.node().Devices; len(d) != 1 || d[0].ID != "GPU-a" || !d[0].Healthy {
-		t.Errorf("devices %+v", d)
+		t.Errorf("got devices %+v, want only the healthy GPU of gangd's plugin", d)
 	}
 }
 
@@ -225,30 +225,30 @@ func TestLaneRequest_Validate(t *testing.T) {
 		"lane with dot": func(o *LaneRequest) { o.Lane = "a.b" },
 		"no node":       func(o *LaneRequest) { o.Node = "" },
 		"no GPU":        func(o *LaneRequest) { o.UUIDs = nil },
-		"twice a GPU":   func(o *LaneRequest) { o.UUIDs = []string{"a", "b", "a"} },
+		"duplicate GPU": func(o *LaneRequest) { o.UUIDs = []string{"a", "b", "a"} },
 		"empty GPU":     func(o *LaneRequest) { o.UUIDs = []string{"a", ""} },
 	} {
 		o := good
 		mutate(&o)
 		if o.validate() == nil {
-			t.Errorf("%s: taken", name)
+			t.Errorf("%s: the request was accepted, want an error", name)
 		}
 	}
 }
 
-func TestPinnedParent(t *testing.T) {
+func TestPinTemplate_PinsNodeAndGPUs(t *testing.T) {
 	job := gangTemplate()
 	job.JobModifyIndex = new(uint64(42))
 	job.Version = new(uint64(3))
 	job.Status = new("running")
 	job.Constraints = []*api.Constraint{api.NewConstraint("${attr.cpu.arch}", "=", "amd64")}
 	job.Priority = new(90)
-	p, err := pinned(job, LaneRequest{Lane: "0l", Template: "wan", Node: "4cf8a1b2-77", UUIDs: []string{"GPU-a", "GPU-b"}})
+	p, err := pinTemplate(job, LaneRequest{Lane: "0l", Template: "wan", Node: "4cf8a1b2-77", UUIDs: []string{"GPU-a", "GPU-b"}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if *p.Priority != lanePriority {
-		t.Errorf("priority %d", *p.Priority)
+		t.Errorf("priority = %d, want lanePriority", *p.Priority)
 	}
 	group := p.TaskGroups[0]
 	var devices []string
@@ -256,15 +256,15 @@ func TestPinnedParent(t *testing.T) {
 		devices = append(devices, d.Name)
 	}
 	if *p.ID != "gangd.wan.4cf8a1b2.0l" || !reflect.DeepEqual(devices, []string{"gangd/gpu/GPU-a", "gangd/gpu/GPU-b"}) {
-		t.Errorf("parent %s with %v", *p.ID, devices)
+		t.Errorf("got parent %s with devices %v, want the lane's job ID and both GPUs", *p.ID, devices)
 	}
 	if c := p.Constraints; len(c) != 2 || *c[0] != *api.NewConstraint("${node.unique.id}", "=", "4cf8a1b2-77") || c[1].RTarget != "amd64" {
 		t.Errorf("constraints %+v, want the pin and then the template's", c)
 	}
 	if p.Meta[metaVersion] != "42" || p.JobModifyIndex != nil || p.Version != nil || p.Status != nil {
-		t.Errorf("meta %v, version %v", p.Meta, p.Version)
+		t.Errorf("got meta %v and version %v, want template version 42 in the meta and the server's fields cleared", p.Meta, p.Version)
 	}
 	if got := p.Meta["gangd_disk_mib"]; got != "10" {
-		t.Errorf("the driver receives a disk size of %q MiB", got)
+		t.Errorf("the driver receives a disk size of %q MiB, want 10", got)
 	}
 }

@@ -24,11 +24,12 @@ type templateCache struct {
 	entries map[string]*templateEntry
 }
 
-// templateEntry is replaced when its job changes, so a read that began earlier cannot restore it.
+// templateEntry caches one template. When the job changes, the entry is replaced by a new one, so a read that started
+// before the change cannot store its stale result.
 type templateEntry struct {
 	template Template
 	readAt   time.Time // when the read started; zero before the first read
-	overdue  int       // reads in progress whose callers have stopped waiting
+	overdue  int       // the number of reads in progress whose callers have stopped waiting
 	slowAt   time.Time // when a read last became overdue
 }
 
@@ -37,7 +38,7 @@ func (e *templateEntry) usable() bool { return time.Since(e.readAt) < templateMa
 // RecentTemplate is like Template. If Nomad is slow, it returns a result that is at most ten seconds old, provided
 // that Watch has seen no change to the job since.
 func (c *Client) RecentTemplate(ctx context.Context, name string) (Template, error) {
-	return c.recent.get(ctx, name, c.Template)
+	return c.templateCache.get(ctx, name, c.Template)
 }
 
 func (c *templateCache) get(ctx context.Context, name string, read func(context.Context, string) (Template, error)) (Template, error) {
@@ -55,16 +56,16 @@ func (c *templateCache) get(ctx context.Context, name string, read func(context.
 	go func() {
 		defer close(done)
 		started := time.Now()
-		template, err = read(context.WithoutCancel(ctx), name) // it has its own timeout
+		template, err = read(context.WithoutCancel(ctx), name) // read has its own timeout
 		c.store(name, e, template, started, err)
 	}()
-	for late := time.After(templateReadWait); ; {
+	for waitExpired := time.After(templateReadWait); ; {
 		select {
 		case <-done:
 			return template, err
 		case <-ctx.Done():
 			return Template{}, ctx.Err()
-		case <-late:
+		case <-waitExpired:
 			if cached, ok := c.fallBack(e, done); ok {
 				return cached, nil
 			}
@@ -135,8 +136,8 @@ func (c *templateCache) observe(b batch) {
 	}
 }
 
-// follow enables the cache while a stream is open. The caller calls stop when the stream ends.
-func (c *templateCache) follow() (stop func()) {
+// enable enables the cache while an event stream is open. The caller calls stop when the stream ends.
+func (c *templateCache) enable() (stop func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.streams++

@@ -7,9 +7,9 @@ import (
 	"github.com/gangd/gangd/internal/auth"
 )
 
-// Token describes the ACL token in use. Reading it needs no permission.
+// Token returns a description of the client's own ACL token. Reading it needs no permission.
 func (c *Client) Token(ctx context.Context) (auth.Credential, error) {
-	opts, cancel := query(ctx, requestTimeout)
+	opts, cancel := queryOptions(ctx, requestTimeout)
 	defer cancel()
 	token, _, err := c.api.ACLTokens().Self(opts)
 	if err != nil {

@@ -35,15 +35,15 @@ func newHTTPClient(conf *api.Config) (*http.Client, error) {
 	}
 	client := &http.Client{Transport: transport}
 	err = api.ConfigureTLS(client, conf.TLSConfig)
-	client.Transport = uncompressed{transport}
+	client.Transport = uncompressedTransport{transport}
 	return client, err
 }
 
-// uncompressed removes the API client's request for gzip. Nomad would allocate a compressor of about 1 MB for each
-// response, and flush it twice for each batch of events.
-type uncompressed struct{ http.RoundTripper }
+// uncompressedTransport removes the API client's request for gzip. With gzip, Nomad would allocate a compressor of
+// about 1 MB for each response, and flush it twice for each batch of events.
+type uncompressedTransport struct{ http.RoundTripper }
 
-func (u uncompressed) RoundTrip(r *http.Request) (*http.Response, error) {
+func (u uncompressedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
 	r.Header.Del("Accept-Encoding")
 	return u.RoundTripper.RoundTrip(r)

@@ -25,7 +25,7 @@ func TestClient_ConnectionLimit(t *testing.T) {
 			var opened atomic.Int32
 			server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if encoding := r.Header.Get("Accept-Encoding"); encoding != "" {
-					t.Errorf("the client asks for %s", encoding)
+					t.Errorf("the client requests the encoding %s, want none", encoding)
 				}
 				waiting.Wait()
 				fmt.Fprint(w, "{}")
@@ -40,9 +40,9 @@ func TestClient_ConnectionLimit(t *testing.T) {
 			}
 			for range requests {
 				done.Go(func() {
-					asked := sync.OnceFunc(waiting.Done)
-					defer asked()
-					ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{GetConn: func(string) { asked() }})
+					markRequested := sync.OnceFunc(waiting.Done)
+					defer markRequested()
+					ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{GetConn: func(string) { markRequested() }})
 					if _, err := c.Uncached().Token(ctx); err != nil {
 						t.Error(err)
 					}
@@ -50,7 +50,7 @@ func TestClient_ConnectionLimit(t *testing.T) {
 			}
 			done.Wait()
 			if n := opened.Load(); n > nomadLimit {
-				t.Errorf("%d connections; Nomad accepts %d", n, nomadLimit)
+				t.Errorf("the client opened %d connections, but Nomad accepts only %d", n, nomadLimit)
 			}
 		})
 	}

@@ -21,11 +21,11 @@ func (c *Client) HoldNode(ctx context.Context, node string) error {
 		SetLogConfig(&api.LogConfig{Disabled: new(true), MaxFiles: new(1), MaxFileSizeMB: new(1)})
 	job := &api.Job{
 		ID: new(taskconfig.HoldJobPrefix + node), Type: new(api.JobTypeBatch), NodePool: new(cmp.Or(c.pool, api.NodePoolAll)),
-		Meta:        map[string]string{"submitted": time.Now().Format(time.RFC3339Nano)}, // an unchanged job would not run again
+		Meta:        map[string]string{"submitted": time.Now().Format(time.RFC3339Nano)}, // the time changes the job, which would otherwise not run again
 		Constraints: []*api.Constraint{api.NewConstraint("${node.unique.id}", "=", node)},
 		TaskGroups:  []*api.TaskGroup{api.NewTaskGroup("uploads", 1).RequireDisk(&api.EphemeralDisk{SizeMB: new(10)}).AddTask(task)},
 	}
-	opts, cancel := write(ctx)
+	opts, cancel := writeOptions(ctx)
 	defer cancel()
 	if _, _, err := c.api.Jobs().Register(job, opts); err != nil {
 		return fmt.Errorf("register job %s: %w", *job.ID, err)
@@ -37,7 +37,7 @@ func (c *Client) HoldNode(ctx context.Context, node string) error {
 // whose node has disappeared would otherwise stay pending forever.
 func (c *Client) PurgeEndedHolds(ctx context.Context, before time.Time) error {
 	var ended []string
-	_, err := pages(ctx, api.QueryOptions{Prefix: taskconfig.HoldJobPrefix}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
+	_, err := listPages(ctx, api.QueryOptions{Prefix: taskconfig.HoldJobPrefix}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
 		stubs, meta, err := c.api.Jobs().List(opts)
 		for _, stub := range stubs {
 			if stub.Status != "running" && stub.SubmitTime < before.UnixNano() {

@@ -41,7 +41,8 @@ type LaneBlocked struct {
 	Job    string
 	Lane   gang.LaneID
 	Reason string
-	// Mismatch is true if the cause is specific to the template.
+	// Mismatch is true if the cause is specific to the template, such as a constraint that the node does not meet.
+	// Lanes of other templates may still fit on the node.
 	Mismatch bool
 }
 
@@ -72,8 +73,8 @@ func (TemplateChanged) event()   {}
 
 // Snapshot returns the current nodes, lanes and templates.
 func (c *Client) Snapshot(ctx context.Context) (Resync, error) {
-	_, all, err := c.resync(ctx)
-	return all, err
+	_, snapshot, err := c.resync(ctx)
+	return snapshot, err
 }
 
 const (
@@ -89,7 +90,7 @@ func (c *Client) Watch(ctx context.Context, emit func(Event)) error {
 	resubscriptions := retry.Exponential(reconnectMin, reconnectMax)
 	for {
 		synced := false
-		err := c.follow(ctx, func(e Event) {
+		err := c.watchOnce(ctx, func(e Event) {
 			synced = true
 			c.watchFailing.Store(false)
 			c.trackShared(e)
@@ -101,7 +102,7 @@ func (c *Client) Watch(ctx context.Context, emit func(Event)) error {
 		if synced {
 			delays.Reset()
 		}
-		if errors.Is(err, errNamespaceCreated) { // not a failure, but it repeats while a server lags
+		if errors.Is(err, errNamespaceCreated) { // not a failure, but back off: it repeats while a Nomad server lags
 			_ = retry.Sleep(ctx, resubscriptions.NextBackOff())
 			continue
 		}
@@ -115,8 +116,8 @@ func (c *Client) Watch(ctx context.Context, emit func(Event)) error {
 // WatchFailing reports whether Watch has lost its connection to Nomad.
 func (c *Client) WatchFailing() bool { return c.watchFailing.Load() }
 
-// follow emits a Resync and then each change, until the stream breaks.
-func (c *Client) follow(ctx context.Context, emit func(Event)) error {
+// watchOnce emits a Resync and then each change, until the stream breaks.
+func (c *Client) watchOnce(ctx context.Context, emit func(Event)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	// Open the stream before reading the lists, so that no change is missed in between. Nomad buffers only its last
@@ -125,15 +126,15 @@ func (c *Client) follow(ctx context.Context, emit func(Event)) error {
 	if err != nil {
 		return err
 	}
-	t, all, err := c.resync(ctx)
+	t, snapshot, err := c.resync(ctx)
 	if err == nil {
-		_, err = c.addPlacements(ctx, all)
+		_, err = c.addPlacements(ctx, snapshot)
 	}
 	if err != nil {
 		return err
 	}
-	emit(all)
-	others := newReconciler(c)
+	emit(snapshot)
+	reconciler := newReconciler(c)
 	blocked := c.watchBlocked(ctx)
 	nodeLists := c.pollNodes(ctx)
 	for {
@@ -141,23 +142,23 @@ func (c *Client) follow(ctx context.Context, emit func(Event)) error {
 		var open bool
 		translate := t.translate
 		select {
-		case batch, open = <-stream.own:
+		case batch, open = <-stream.ownEvents:
 			if !open {
-				c.narrow(stream.err)
+				c.restrictIfDenied(stream.err)
 				return stream.err
 			}
 		case list := <-blocked.lists:
 			emit(list)
 		case list := <-nodeLists:
-			for _, id := range t.unlisted(list) {
+			for _, id := range t.unlistedNodes(list) {
 				emit(t.removeNode(id))
 			}
-		case <-others.timer.C:
-			others.start(ctx)
-		case list := <-others.result:
-			others.finish(list, t, emit)
-		case batch = <-others.unlessListing(stream.all):
-			others.observe(batch)
+		case <-reconciler.timer.C:
+			reconciler.start(ctx)
+		case list := <-reconciler.result:
+			reconciler.finish(list, t, emit)
+		case batch = <-reconciler.unlessListing(stream.allEvents):
+			reconciler.observe(batch)
 			blocked.observe(batch)
 			translate = t.foreignEvent
 		}
@@ -175,42 +176,42 @@ func (c *Client) follow(ctx context.Context, emit func(Event)) error {
 
 func (c *Client) resync(ctx context.Context) (*translator, Resync, error) {
 	started := time.Now()
-	lanes, at, err := c.lanes(ctx)
+	lanes, indexes, err := c.listLanes(ctx)
 	if err != nil {
 		return nil, Resync{}, err
 	}
-	nodes, index, err := c.nodes(ctx)
+	nodes, index, err := c.listNodes(ctx)
 	if err != nil {
 		return nil, Resync{}, err
 	}
-	at.nodes = index
-	others, index, err := c.foreign(ctx)
+	indexes.nodes = index
+	foreign, index, err := c.listForeign(ctx)
 	if err != nil {
 		return nil, Resync{}, err
 	}
-	at.foreign = index
+	indexes.foreign = index
 	// List templates after the lane jobs. The stream is applied from the index of that earlier list, so it also
 	// reports any change in between.
-	templates, err := c.templates(ctx)
+	templates, err := c.listTemplates(ctx)
 	if err != nil {
 		return nil, Resync{}, err
 	}
-	t := &translator{listed: at, nodes: make(map[string]uint64, len(nodes)), withGPUs: make(map[string]Node), others: others, cache: &c.knownNodes}
-	all := Resync{Lanes: lanes, Nodes: make([]Node, len(nodes)), Templates: templates, Began: started}
+	t := &translator{listed: indexes, nodes: make(map[string]uint64, len(nodes)), withGPUs: make(map[string]Node), foreign: foreign, cache: &c.knownNodes}
+	snapshot := Resync{Lanes: lanes, Nodes: make([]Node, len(nodes)), Templates: templates, Began: started}
 	for i, wire := range nodes {
 		t.nodes[wire.ID] = wire.ModifyIndex
-		all.Nodes[i] = t.node(wire)
+		snapshot.Nodes[i] = t.node(wire)
 	}
-	return t, all, nil
+	return t, snapshot, nil
 }
 
 // templateFilter is a Nomad filter expression that selects the jobs that could be templates. A filter cannot test
 // whether a job is parameterized. The ParentID test excludes dispatched jobs and the launches of periodic jobs.
 const templateFilter = `Type == "batch" and ParentID == "" and Stop != true and ID not matches "^gangd[.]"`
 
-// templates lists the versions of all parameterized jobs.
-func (c *Client) templates(ctx context.Context) (found []TemplateChanged, err error) {
-	_, err = pages(ctx, api.QueryOptions{Filter: templateFilter}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
+// listTemplates lists the versions of all parameterized jobs.
+func (c *Client) listTemplates(ctx context.Context) (found []TemplateChanged, err error) {
+	_, err = listPages(ctx, api.QueryOptions{Filter: templateFilter}, func(opts *api.QueryOptions) (*api.QueryMeta, error) {
 		stubs, meta, err := c.api.Jobs().List(opts)
 		for _, stub := range stubs {
 			if stub.ParameterizedJob {
@@ -228,13 +229,13 @@ func (c *Client) templates(ctx context.Context) (found []TemplateChanged, err er
 // translator converts raw stream events to Events. It drops events that are older than the state that was already emitted.
 type translator struct {
 	// listed holds the Raft indexes of the lists. Events up to those indexes are stale.
-	listed indexes
+	listed listIndexes
 	// nodes holds the ModifyIndex of each node's last known state. It can be newer than listed.nodes, because nodes
 	// are read one by one after the list.
 	nodes map[string]uint64
-	// withGPUs holds the last emitted state of each node that has GPUs. others holds the foreign usage of all nodes.
+	// withGPUs holds the last emitted state of each node that has GPUs. foreign holds the foreign usage of all nodes.
 	withGPUs map[string]Node
-	others   *foreignUsage
+	foreign  *foreignUsage
 	cache    *nodeCache
 }
 
@@ -286,7 +287,7 @@ func (t *translator) removeNode(id string) NodeGone {
 // node converts wire to a Node with its foreign usage, and updates withGPUs.
 func (t *translator) node(wire *nodeWire) Node {
 	n := wire.node()
-	n.Foreign = t.others.on(n.ID)
+	n.Foreign = t.foreign.onNode(n.ID)
 	if len(n.Devices) > 0 {
 		t.withGPUs[n.ID] = n
 	} else {
@@ -300,11 +301,12 @@ func (t *translator) foreignEvent(raw rawEvent) Event {
 	if raw.Payload.Allocation == nil || raw.Index <= t.listed.foreign {
 		return nil
 	}
-	n, has := t.withGPUs[t.others.update(&raw.Payload.Allocation.foreignWire)]
+	changedNode := t.foreign.update(&raw.Payload.Allocation.foreignWire)
+	n, has := t.withGPUs[changedNode]
 	if !has {
 		return nil
 	}
-	n.Foreign = t.others.on(n.ID)
+	n.Foreign = t.foreign.onNode(n.ID)
 	t.withGPUs[n.ID] = n
 	return NodeChanged{n}
 }

@@ -29,7 +29,7 @@ func (c Constraint) compile() func(*Node) bool {
 			return !leftSet
 		case c.Operator == "!=" || c.Operator == "not":
 			return left != right
-		case c.Operator == "distinct_property": // a lane is a job with one allocation
+		case c.Operator == "distinct_property": // a lane's job has one allocation, so any value is distinct
 			return leftSet
 		case literal == nil: // distinct_hosts, or an operator of a later Nomad
 			return true
@@ -68,19 +68,19 @@ func comparison(operator, right string) func(left string) bool {
 	case "=", "==", "is":
 		return func(left string) bool { return left == right }
 	case "<", "<=", ">", ">=":
-		return func(left string) bool { return holds(operator, compare(left, right)) }
+		return func(left string) bool { return satisfiesOperator(operator, compare(left, right)) }
 	case "regexp":
 		pattern, err := regexp.Compile(right)
 		return func(left string) bool { return err == nil && pattern.MatchString(left) }
 	case "version":
 		allowed, err := version.NewConstraint(right)
-		return onVersion(func(v *version.Version) bool { return err == nil && allowed.Check(v) })
+		return versionTest(func(v *version.Version) bool { return err == nil && allowed.Check(v) })
 	case "semver":
-		return onVersion(func(v *version.Version) bool { return meetsSemver(v, right) })
+		return versionTest(func(v *version.Version) bool { return meetsSemver(v, right) })
 	case "set_contains", "set_contains_all":
-		return func(left string) bool { return common(left, right) == len(elements(right)) }
+		return func(left string) bool { return countCommon(left, right) == len(splitList(right)) }
 	case "set_contains_any":
-		return func(left string) bool { return common(left, right) > 0 }
+		return func(left string) bool { return countCommon(left, right) > 0 }
 	}
 	return nil
 }
@@ -100,8 +100,8 @@ func compare(left, right string) int {
 	return cmp.Compare(left, right)
 }
 
-// holds applies a relational operator to the result of a three-way comparison.
-func holds(operator string, order int) bool {
+// satisfiesOperator applies a relational operator to the result of a three-way comparison.
+func satisfiesOperator(operator string, order int) bool {
 	switch {
 	case order < 0:
 		return operator == "<" || operator == "<=" || operator == "!="
@@ -111,7 +111,7 @@ func holds(operator string, order int) bool {
 	return operator == "" || operator == "=" || operator == "<=" || operator == ">="
 }
 
-func onVersion(test func(*version.Version) bool) func(string) bool {
+func versionTest(test func(*version.Version) bool) func(string) bool {
 	return func(text string) bool {
 		v, err := version.NewVersion(text)
 		return err == nil && test(v)
@@ -120,17 +120,17 @@ func onVersion(test func(*version.Version) bool) func(string) bool {
 
 // meetsSemver differs from the version operator in that it orders prereleases like any other version.
 func meetsSemver(v *version.Version, bounds string) bool {
-	for _, term := range elements(bounds) {
+	for _, term := range splitList(bounds) {
 		number := strings.TrimLeft(term, "<>=!")
 		bound, err := version.NewSemver(strings.TrimSpace(number))
-		if err != nil || !holds(strings.TrimSuffix(term, number), v.Compare(bound)) {
+		if err != nil || !satisfiesOperator(strings.TrimSuffix(term, number), v.Compare(bound)) {
 			return false
 		}
 	}
 	return true
 }
 
-func elements(list string) []string {
+func splitList(list string) []string {
 	all := strings.Split(list, ",")
 	for i := range all {
 		all[i] = strings.TrimSpace(all[i])
@@ -138,8 +138,8 @@ func elements(list string) []string {
 	return all
 }
 
-// common counts the elements of right that are in left.
-func common(left, right string) int {
-	have := elements(left)
-	return len(slices.DeleteFunc(elements(right), func(e string) bool { return !slices.Contains(have, e) }))
+// countCommon counts the elements of right that are in left. Both are comma-separated lists.
+func countCommon(left, right string) int {
+	have := splitList(left)
+	return len(slices.DeleteFunc(splitList(right), func(e string) bool { return !slices.Contains(have, e) }))
 }

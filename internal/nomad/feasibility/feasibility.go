@@ -35,8 +35,8 @@ type Device struct {
 	Count int
 }
 
-// Satisfies reports whether this group could serve a request. Nomad never splits a
-// request across groups. Requests are named type, vendor/type or vendor/type/model.
+// Satisfies reports whether the device group d could serve a request. Nomad never splits a request across groups.
+// Requests are named type, vendor/type or vendor/type/model.
 func (d Device) Satisfies(request Device) bool {
 	name := d.Name
 	if !strings.Contains(request.Name, "/") {
@@ -89,43 +89,43 @@ type check struct {
 
 // Compile returns a Checker, which tests many nodes efficiently.
 func (r Requirements) Compile() Checker {
-	var c []check
+	var checks []check
 	if len(r.Datacenters) > 0 {
-		c = append(c, check{fmt.Sprintf("datacenters = %q", r.Datacenters), func(n *Node) bool {
+		checks = append(checks, check{fmt.Sprintf("datacenters = %q", r.Datacenters), func(n *Node) bool {
 			return slices.ContainsFunc(r.Datacenters, func(pattern string) bool { return glob.Glob(pattern, n.Datacenter) })
 		}})
 	}
 	if r.Pool != "" && r.Pool != "all" {
-		c = append(c, check{fmt.Sprintf("node_pool = %q", r.Pool), func(n *Node) bool { return n.Pool == "" || n.Pool == r.Pool }})
+		checks = append(checks, check{fmt.Sprintf("node_pool = %q", r.Pool), func(n *Node) bool { return n.Pool == "" || n.Pool == r.Pool }})
 	}
 	for _, driver := range r.Drivers {
-		c = append(c, check{fmt.Sprintf("driver %q", driver), func(n *Node) bool { return slices.Contains(n.Drivers, driver) }})
+		checks = append(checks, check{fmt.Sprintf("driver %q", driver), func(n *Node) bool { return slices.Contains(n.Drivers, driver) }})
 	}
 	for _, v := range r.Volumes {
 		text := fmt.Sprintf("host volume %q", v.Name)
 		if !v.ReadOnly {
 			text = "writable " + text
 		}
-		c = append(c, check{text, func(n *Node) bool {
+		checks = append(checks, check{text, func(n *Node) bool {
 			return slices.Contains(n.Volumes, v) || slices.Contains(n.Volumes, Volume{Name: v.Name})
 		}})
 	}
 	for _, constraint := range r.Constraints {
-		c = append(c, check{"constraint " + constraint.String(), constraint.compile()})
+		checks = append(checks, check{"constraint " + constraint.String(), constraint.compile()})
 	}
-	return Checker{c, r.Features}
+	return Checker{checks, r.Features}
 }
 
 // Unmet describes the first requirement that a node does not meet, or returns "".
 func (c Checker) Unmet(n *Node) string {
 	for _, f := range c.features {
-		if why := f.unmet(n); why != "" {
-			return why
+		if reason := f.unmet(n); reason != "" {
+			return reason
 		}
 	}
-	for _, one := range c.checks {
-		if !one.met(n) {
-			return one.text
+	for _, requirement := range c.checks {
+		if !requirement.met(n) {
+			return requirement.text
 		}
 	}
 	return ""

@@ -23,8 +23,9 @@ var (
 	}
 )
 
-// Validate checks constraints that Nomad never sees. Compile alone counts an unknown operator as met,
-// and a malformed operand as unmet.
+// Validate returns an error for a malformed constraint. Use it for constraints that are never submitted to Nomad,
+// which would validate them. Compile reports no errors: it counts an unknown operator as met, and a malformed operand
+// as unmet.
 func Validate(constraints []Constraint) error {
 	size := 0
 	for _, c := range constraints {

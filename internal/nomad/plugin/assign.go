@@ -57,7 +57,7 @@ func assign(target reflect.Value, value any, path string) error {
 func assignStruct(target reflect.Value, value any, path string) error {
 	values, ok := value.(map[string]any)
 	if !ok {
-		return mismatch(path, "a block or an object", value)
+		return typeMismatchError(path, "a block or an object", value)
 	}
 	fields := make(map[string]reflect.Value)
 	for _, field := range reflect.VisibleFields(target.Type()) {
@@ -82,7 +82,7 @@ func assignStruct(target reflect.Value, value any, path string) error {
 func assignMap(target reflect.Value, value any, path string) error {
 	values, ok := value.(map[string]any)
 	if !ok || target.Type().Key().Kind() != reflect.String {
-		return mismatch(path, "a map", value)
+		return typeMismatchError(path, "a map", value)
 	}
 	filled := reflect.MakeMapWithSize(target.Type(), len(values))
 	for _, name := range slices.Sorted(maps.Keys(values)) {
@@ -99,7 +99,7 @@ func assignMap(target reflect.Value, value any, path string) error {
 func assignSlice(target reflect.Value, value any, path string) error {
 	values, ok := value.([]any)
 	if !ok {
-		return mismatch(path, "a list", value)
+		return typeMismatchError(path, "a list", value)
 	}
 	filled := reflect.MakeSlice(target.Type(), len(values), len(values))
 	for i, element := range values {
@@ -116,13 +116,13 @@ func assignScalar(target reflect.Value, value any, path string) error {
 	case reflect.String:
 		text, ok := value.(string)
 		if !ok {
-			return mismatch(path, "a string", value)
+			return typeMismatchError(path, "a string", value)
 		}
 		target.SetString(text)
 	case reflect.Bool:
 		b, ok := value.(bool)
 		if !ok {
-			return mismatch(path, "true or false", value)
+			return typeMismatchError(path, "true or false", value)
 		}
 		target.SetBool(b)
 	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
@@ -133,8 +133,8 @@ func assignScalar(target reflect.Value, value any, path string) error {
 	return nil
 }
 
-// assignNumber converts through the number's decimal text. That is exact for every width, and HCL sends a number as a
-// string if no binary form is exact.
+// assignNumber stores a number in an integer field. It converts through the number's decimal text, which is exact for
+// every width. HCL also sends a number as a string if no binary form is exact.
 func assignNumber(target reflect.Value, value any, path string) error {
 	var text string
 	switch number := value.(type) {
@@ -147,21 +147,21 @@ func assignNumber(target reflect.Value, value any, path string) error {
 	case string:
 		text = number
 	default:
-		return mismatch(path, "a number", value)
+		return typeMismatchError(path, "a number", value)
 	}
 	number, err := strconv.ParseInt(text, 10, target.Type().Bits())
 	if errors.Is(err, strconv.ErrRange) {
 		return &fieldError{path, fmt.Errorf("%s is out of the range of %s", text, target.Kind())}
 	}
 	if err != nil {
-		return mismatch(path, "a whole number", value)
+		return typeMismatchError(path, "a whole number", value)
 	}
 	target.SetInt(number)
 	return nil
 }
 
-// mismatch returns an error for a value of the wrong type.
-func mismatch(path, wanted string, value any) error {
+// typeMismatchError returns an error for a value of the wrong type.
+func typeMismatchError(path, wanted string, value any) error {
 	found := fmt.Sprintf("%v", value)
 	switch typed := value.(type) {
 	case string:

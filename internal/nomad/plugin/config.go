@@ -56,7 +56,7 @@ func (r configReader) value(depth int) (any, error) {
 	}
 	code, err := r.decoder.PeekCode()
 	if err != nil {
-		return nil, noEOF(err)
+		return nil, unexpectedEOF(err)
 	}
 	switch {
 	case msgpcode.IsFixedMap(code), code == msgpcode.Map16, code == msgpcode.Map32:
@@ -69,27 +69,27 @@ func (r configReader) value(depth int) (any, error) {
 		return nil, errors.New("unsupported MessagePack extension value")
 	}
 	value, err := r.decoder.DecodeInterfaceLoose()
-	return value, noEOF(err)
+	return value, unexpectedEOF(err)
 }
 
 // text reads a string. It checks the declared length against the remaining input before it allocates.
 func (r configReader) text() (any, error) {
 	length, err := r.decoder.DecodeBytesLen()
 	if err != nil {
-		return nil, noEOF(err)
+		return nil, unexpectedEOF(err)
 	}
 	if length > r.source.Len() {
 		return nil, io.ErrUnexpectedEOF
 	}
 	text := make([]byte, length)
 	err = r.decoder.ReadFull(text)
-	return string(text), noEOF(err)
+	return string(text), unexpectedEOF(err)
 }
 
 func (r configReader) mapValue(depth int) (any, error) {
 	length, err := r.decoder.DecodeMapLen()
 	if err != nil {
-		return nil, noEOF(err)
+		return nil, unexpectedEOF(err)
 	}
 	values := make(map[string]any)
 	for range length {
@@ -112,7 +112,7 @@ func (r configReader) mapValue(depth int) (any, error) {
 func (r configReader) list(depth int) (any, error) {
 	length, err := r.decoder.DecodeArrayLen()
 	if err != nil {
-		return nil, noEOF(err)
+		return nil, unexpectedEOF(err)
 	}
 	values := []any{}
 	for range length {
@@ -125,8 +125,8 @@ func (r configReader) list(depth int) (any, error) {
 	return values, nil
 }
 
-// noEOF converts io.EOF to io.ErrUnexpectedEOF, for input that ends inside a value.
-func noEOF(err error) error {
+// unexpectedEOF converts io.EOF to io.ErrUnexpectedEOF, for input that ends inside a value.
+func unexpectedEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
 	}

@@ -80,14 +80,14 @@ func TestDecode_KeepsDefaults(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 		if want := (settings{Count: 2, Runtime: "kept"}); !reflect.DeepEqual(got, want) {
-			t.Errorf("%s: decoded %+v", name, got)
+			t.Errorf("%s: decoded %+v, want the defaults", name, got)
 		}
 	}
 }
 
 // Nomad has two encoders. The older one writes strings as raw bytes, and numbers in the width of their Go type. Every
 // form must decode to the same value.
-func TestDecodeEveryEncoding(t *testing.T) {
+func TestDecode_AcceptsEveryEncoding(t *testing.T) {
 	for _, test := range []struct {
 		name, bytes string
 		want        settings
@@ -105,7 +105,7 @@ func TestDecodeEveryEncoding(t *testing.T) {
 		{"whole number as double", "\x81\xa5count\xcb\x40\x1c\x00\x00\x00\x00\x00\x00", settings{Count: 7}},
 		{"number as text", "\x81\xa5count\xa17", settings{Count: 7}},
 		{"32-bit double", "\x81\xa5count\xca\x40\x00\x00\x00", settings{Count: 2}},
-		{"anything", "\x81\xa4free\x92\x01\xc0", settings{Free: []any{int64(1), nil}}},
+		{"field of type any", "\x81\xa4free\x92\x01\xc0", settings{Free: []any{int64(1), nil}}},
 	} {
 		var got settings
 		if err := plugin.Config(test.bytes).Decode(&got); err != nil {
@@ -123,7 +123,7 @@ func TestDecode_ErrorNamesTheField(t *testing.T) {
 		{"fraction", "\x81\xa5count\xcb\x3f\xe0\x00\x00\x00\x00\x00\x00", "configuration: count: expected a whole number"},
 		{"too large", "\x81\xa5small\xcd\x01\x00", "configuration: small: 256 is out of the range of int8"},
 		{"number for a text", "\x81\xa7command\x07", "configuration: command: expected a string"},
-		{"text for a truth", "\x81\xa5debug\xa3yes", `configuration: debug: expected true or false`},
+		{"text for a bool", "\x81\xa5debug\xa3yes", `configuration: debug: expected true or false`},
 		{"text for a list", "\x81\xa4args\xa1x", `configuration: args: expected a list`},
 		{"list for a map", "\x81\xa6labels\x90", "configuration: labels: expected a map"},
 		{"list for a block", "\x81\xa6limits\x90", "configuration: limits: expected a block or an object"},
@@ -131,12 +131,12 @@ func TestDecode_ErrorNamesTheField(t *testing.T) {
 		{"not a map", "\x07", "configuration: expected a block or an object"},
 		{"unknown value", "\x81\xa5count\xd4\x00\x00", "extension value"},
 		{"number as name", "\x81\x07\x07", "key 7"},
-		{"cut short in a text", "\x81\xa5coun", "unexpected EOF"},
-		{"cut short in a list", "\x81\xa4args\x92\xa1x", "unexpected EOF"},
-		{"longer than it is", "\x81\xc6\xff\xff\xff\xff", "unexpected EOF"},
-		{"more than there are", "\xdf\xff\xff\xff\xff", "unexpected EOF"},
-		{"something behind", "\x80\x80", "1 bytes follow"},
-		{"nested without end", strings.Repeat("\x91", 1<<20), "nested more than 32 deep"},
+		{"truncated string", "\x81\xa5coun", "unexpected EOF"},
+		{"truncated list", "\x81\xa4args\x92\xa1x", "unexpected EOF"},
+		{"declared length exceeds the input", "\x81\xc6\xff\xff\xff\xff", "unexpected EOF"},
+		{"declared map size exceeds the input", "\xdf\xff\xff\xff\xff", "unexpected EOF"},
+		{"trailing bytes", "\x80\x80", "1 bytes follow"},
+		{"nested too deeply", strings.Repeat("\x91", 1<<20), "nested more than 32 deep"},
 	} {
 		var got settings
 		err := plugin.Config(test.bytes).Decode(&got)
@@ -145,7 +145,7 @@ func TestDecode_ErrorNamesTheField(t *testing.T) {
 		}
 	}
 	if err := (plugin.Config("\x80")).Decode(settings{}); err == nil {
-		t.Error("decoded into a struct that is not pointed to")
+		t.Error("Decode accepted a struct, want an error because it is not a pointer")
 	}
 }
 

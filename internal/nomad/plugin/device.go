@@ -57,10 +57,10 @@ type Reservation struct {
 // DeviceNode is a device file that the task may open.
 type DeviceNode struct {
 	TaskPath, HostPath string
-	Permissions        string // letters of r, w and m (mknod)
+	Permissions        string // any of the letters r (read), w (write) and m (mknod)
 }
 
-// DeviceGroupStats are the measurements of a group, by device ID.
+// DeviceGroupStats holds the measurements of a group's devices, keyed by device ID.
 type DeviceGroupStats struct {
 	Vendor, Type, Name string
 	Devices            map[string]DeviceStats

@@ -33,7 +33,7 @@ func (s *deviceServer) Fingerprint(
 				"the previous fingerprint remains in effect", "error", err)
 			return
 		}
-		out.changed(inventory)
+		out.sendIfChanged(inventory)
 	}
 	return s.supervise(stream.Context(), "device fingerprint", func(ctx context.Context) error {
 		return s.plugin.Fingerprint(ctx, report)
@@ -67,7 +67,7 @@ func (s *deviceServer) Stats(
 	defer out.close()
 	interval := request.GetCollectionInterval().AsDuration()
 	return s.supervise(stream.Context(), "device stats", func(ctx context.Context) error {
-		return reporter.Stats(ctx, interval, func(groups []DeviceGroupStats) { out.always(statsToWire(groups)) })
+		return reporter.Stats(ctx, interval, func(groups []DeviceGroupStats) { out.sendAlways(statsToWire(groups)) })
 	})
 }
 

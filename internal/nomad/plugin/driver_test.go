@@ -63,7 +63,7 @@ func TestRecoverTask_ReceivesOriginalConfig(t *testing.T) {
 	sent, want := sentTask(t)
 	starting := &fakeDriver{started: plugin.Started{State: []byte("keeper at /run/x")}}
 	client := plugintest.ServeDriver(t, starting)
-	response, err := client.Driver.StartTask(deadline(t), &driverpb.StartTaskRequest{Task: sent})
+	response, err := client.Driver.StartTask(timeoutContext(t), &driverpb.StartTaskRequest{Task: sent})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,15 +71,15 @@ func TestRecoverTask_ReceivesOriginalConfig(t *testing.T) {
 		t.Errorf("started\n%+v, want\n%+v", starting.task, want)
 	}
 	if dir := starting.task.TaskDir(); dir != "/allocs/alloc/task" {
-		t.Errorf("the task's directory is %s", dir)
+		t.Errorf("the task's directory is %s, want /allocs/alloc/task", dir)
 	}
 	if handle := response.GetHandle(); !proto.Equal(handle.GetConfig(), sent) || handle.GetState() != driverpb.TaskState_RUNNING {
-		t.Errorf("handle %v", handle)
+		t.Errorf("got handle %v, want a running task with the config that was sent", handle)
 	}
 
 	recovering := &fakeDriver{}
 	client = plugintest.ServeDriver(t, recovering)
-	if _, err := client.Driver.RecoverTask(deadline(t), &driverpb.RecoverTaskRequest{Handle: response.Handle}); err != nil {
+	if _, err := client.Driver.RecoverTask(timeoutContext(t), &driverpb.RecoverTaskRequest{Handle: response.Handle}); err != nil {
 		t.Fatal(err)
 	}
 	handle := plugin.TaskHandle{Version: 1, Config: want, State: []byte("keeper at /run/x")}
@@ -91,28 +91,28 @@ func TestRecoverTask_ReceivesOriginalConfig(t *testing.T) {
 // Nomad's client dereferences these fields without checking for nil.
 func TestResponses_SetFieldsThatNomadDereferences(t *testing.T) {
 	client := plugintest.ServeDriver(t, &fakeDriver{})
-	wait, err := client.Driver.WaitTask(deadline(t), &driverpb.WaitTaskRequest{TaskId: "id"})
+	wait, err := client.Driver.WaitTask(timeoutContext(t), &driverpb.WaitTaskRequest{TaskId: "id"})
 	if err != nil || wait.Result == nil {
-		t.Errorf("WaitTask: %v, %v", wait, err)
+		t.Errorf("WaitTask = %v, %v; want a result", wait, err)
 	}
-	inspect, err := client.Driver.InspectTask(deadline(t), &driverpb.InspectTaskRequest{TaskId: "id"})
+	inspect, err := client.Driver.InspectTask(timeoutContext(t), &driverpb.InspectTaskRequest{TaskId: "id"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	task := inspect.GetTask()
 	if task.GetStartedAt().CheckValid() != nil || task.GetCompletedAt().CheckValid() != nil || task.Result == nil {
-		t.Errorf("InspectTask: %v", inspect)
+		t.Errorf("InspectTask = %v, want both times and a result", inspect)
 	}
-	stats, err := client.Driver.TaskStats(deadline(t), &driverpb.TaskStatsRequest{TaskId: "id"})
+	stats, err := client.Driver.TaskStats(timeoutContext(t), &driverpb.TaskStatsRequest{TaskId: "id"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	usage, err := stats.Recv()
 	if err != nil || usage.GetStats().GetTimestamp().CheckValid() != nil || usage.Stats.AggResourceUsage == nil {
-		t.Errorf("TaskStats: %v, %v", usage, err)
+		t.Errorf("TaskStats = %v, %v; want a timestamp and the total usage", usage, err)
 	}
 	if _, err := stats.Recv(); !errors.Is(err, io.EOF) {
-		t.Errorf("the stats of an ended task ended with %v", err)
+		t.Errorf("the stats stream of a finished task ended with %v, want EOF", err)
 	}
 }
 
@@ -122,7 +122,7 @@ func TestInspectTask(t *testing.T) {
 		ID: "id", Name: "task", State: plugin.TaskExited, StartedAt: started, CompletedAt: started.Add(time.Minute),
 		Exit: plugin.ExitResult{Code: 2}, Attributes: map[string]string{"gang": "a"},
 	}})
-	inspect, err := client.Driver.InspectTask(deadline(t), &driverpb.InspectTaskRequest{TaskId: "id"})
+	inspect, err := client.Driver.InspectTask(timeoutContext(t), &driverpb.InspectTaskRequest{TaskId: "id"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -131,13 +131,13 @@ func TestInspectTask(t *testing.T) {
 		!task.GetStartedAt().AsTime().Equal(started) || !task.GetCompletedAt().AsTime().Equal(started.Add(time.Minute)) ||
 		task.GetResult().GetExitCode() != 2 || inspect.GetDriver().GetAttributes()["gang"] != "a" ||
 		inspect.GetNetworkOverride() != nil {
-		t.Errorf("InspectTask: %v", inspect)
+		t.Errorf("InspectTask = %v, want the driver's status", inspect)
 	}
 }
 
 func TestDriver_RefusesToManageNetworks(t *testing.T) {
 	client := plugintest.ServeDriver(t, &fakeDriver{}).Driver
-	ctx := deadline(t)
+	ctx := timeoutContext(t)
 	_, createErr := client.CreateNetwork(ctx, nil)
 	_, destroyErr := client.DestroyNetwork(ctx, nil)
 	for name, err := range map[string]error{
@@ -150,11 +150,11 @@ func TestDriver_RefusesToManageNetworks(t *testing.T) {
 	}
 }
 
-func TestErrorsOfEveryCallReachNomad(t *testing.T) {
+func TestErrors_ReachNomadFromEveryCall(t *testing.T) {
 	boom := errors.New("boom")
 	driver := plugintest.ServeDriver(t, &fakeDriver{err: boom}).Driver
 	device := plugintest.ServeDevice(t, &fakeDevice{err: boom})
-	ctx := deadline(t)
+	ctx := timeoutContext(t)
 	calls := map[string]error{}
 	_, calls["RecoverTask"] = driver.RecoverTask(ctx, nil)
 	_, calls["WaitTask"] = driver.WaitTask(ctx, nil)
@@ -174,7 +174,7 @@ func TestErrorsOfEveryCallReachNomad(t *testing.T) {
 	_, calls["TaskStats"] = stats.Recv()
 	for name, err := range calls {
 		if status.Convert(err).Message() != "boom" {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want the plugin's error", name, err)
 		}
 	}
 	_, err = device.Base.SetConfig(ctx, &basepb.SetConfigRequest{MsgpackConfig: []byte("\x81\xa2on\x07")})
@@ -184,15 +184,15 @@ func TestErrorsOfEveryCallReachNomad(t *testing.T) {
 }
 
 func TestTaskConfigSchema(t *testing.T) {
-	response, err := plugintest.ServeDriver(t, &fakeDriver{}).Driver.TaskConfigSchema(deadline(t), nil)
+	response, err := plugintest.ServeDriver(t, &fakeDriver{}).Driver.TaskConfigSchema(timeoutContext(t), nil)
 	if err != nil || response.GetSpec().GetObject().GetAttributes()["command"].GetAttr().GetType() != "string" {
-		t.Errorf("TaskConfigSchema: %v, %v", response, err)
+		t.Errorf("TaskConfigSchema = %v, %v; want a string attribute command", response, err)
 	}
 }
 
 func TestExecTaskStreaming(t *testing.T) {
-	large := strings.Repeat("frame ", 20_000) // more than one message
-	stream := startExec(deadline(t), t, false, func(_ context.Context, command []string) plugin.ExecResult {
+	large := strings.Repeat("frame ", 20_000) // too large for one message
+	stream := startExec(timeoutContext(t), t, false, func(_ context.Context, command []string) plugin.ExecResult {
 		return plugin.ExecResult{Stdout: []byte(large), Stderr: []byte(command[0]), Exit: plugin.ExitResult{Code: 5}}
 	})
 	if err := stream.Send(&driverpb.ExecTaskStreamingRequest{Stdin: &driverpb.ExecTaskStreamingIOOperation{Close: true}}); err != nil {
@@ -215,21 +215,21 @@ func TestExecTaskStreaming(t *testing.T) {
 		}
 		if response.GetExited() {
 			if response.GetResult().GetExitCode() != 5 {
-				t.Errorf("exit %v", response.GetResult())
+				t.Errorf("got result %v, want exit code 5", response.GetResult())
 			}
 			break
 		}
 	}
 	if _, err := stream.Recv(); !errors.Is(err, io.EOF) {
-		t.Errorf("the stream ended with %v", err)
+		t.Errorf("the stream ended with %v, want EOF", err)
 	}
 	if string(stdout) != large || string(stderr) != "cat" || !slices.Equal(closed, []string{"stdout", "stderr"}) {
-		t.Errorf("stdout %d bytes, stderr %q, closed %q", len(stdout), stderr, closed)
+		t.Errorf("got %d bytes of stdout, stderr %q and closed streams %q; want all output, and both streams closed", len(stdout), stderr, closed)
 	}
 }
 
-func TestExecTaskStreamingNeedsASetup(t *testing.T) {
-	stream, err := plugintest.ServeDriver(t, &fakeDriver{}).Driver.ExecTaskStreaming(deadline(t))
+func TestExecTaskStreaming_RequiresSetupMessage(t *testing.T) {
+	stream, err := plugintest.ServeDriver(t, &fakeDriver{}).Driver.ExecTaskStreaming(timeoutContext(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -237,12 +237,12 @@ func TestExecTaskStreamingNeedsASetup(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := stream.Recv(); err == nil || !strings.Contains(err.Error(), "the first message is not a setup") {
-		t.Errorf("executed without a setup: %v", err)
+		t.Errorf("got %v, want an error about the missing setup message", err)
 	}
 }
 
 func TestExecTaskStreaming_PrintsWhyItFailed(t *testing.T) {
-	stream := startExec(deadline(t), t, false, nil)
+	stream := startExec(timeoutContext(t), t, false, nil)
 	if got, err := stream.Recv(); string(got.GetStderr().GetData()) != "not found in PATH\n" {
 		t.Errorf("got %v, %v; want the error on stderr", got, err)
 	}
@@ -253,11 +253,11 @@ func TestExecTaskStreaming_PrintsWhyItFailed(t *testing.T) {
 
 func TestExecTaskStreaming_WarnsOfDiscardedInput(t *testing.T) {
 	sent := make(chan struct{})
-	stream := startExec(deadline(t), t, false, func(context.Context, []string) plugin.ExecResult {
+	stream := startExec(timeoutContext(t), t, false, func(context.Context, []string) plugin.ExecResult {
 		<-sent
 		return plugin.ExecResult{}
 	})
-	for range 32 { // twice gRPC's largest window, so the server must have read some
+	for range 32 { // 32 MiB is twice gRPC's largest window, so the server must have read some of the input
 		if err := stream.Send(&driverpb.ExecTaskStreamingRequest{Stdin: &driverpb.ExecTaskStreamingIOOperation{Data: make([]byte, 1<<20)}}); err != nil {
 			t.Error(err)
 		}
@@ -272,19 +272,19 @@ func TestExecTaskStreaming_WarnsOfDiscardedInput(t *testing.T) {
 }
 
 func TestExecTaskStreaming_WarnsIfInputIsStillOpen(t *testing.T) {
-	stream := startExec(deadline(t), t, false, func(context.Context, []string) plugin.ExecResult { return plugin.ExecResult{} })
+	stream := startExec(timeoutContext(t), t, false, func(context.Context, []string) plugin.ExecResult { return plugin.ExecResult{} })
 	if got, err := stream.Recv(); !strings.Contains(string(got.GetStderr().GetData()), "discarded") {
 		t.Errorf("got %v, %v; want a warning", got, err)
 	}
 }
 
 func TestExecTaskStreaming_RefusesATerminal(t *testing.T) {
-	if _, err := startExec(deadline(t), t, true, nil).Recv(); err == nil || !strings.Contains(err.Error(), "-t=false") {
+	if _, err := startExec(timeoutContext(t), t, true, nil).Recv(); err == nil || !strings.Contains(err.Error(), "-t=false") {
 		t.Errorf("got %v, want a refusal", err)
 	}
 }
 
-func TestExecTaskStreamingEndsWithItsClient(t *testing.T) {
+func TestExecTaskStreaming_EndsWhenClientDisconnects(t *testing.T) {
 	client, disconnect := context.WithCancel(t.Context())
 	defer disconnect()
 	started := make(chan struct{})

@@ -56,7 +56,7 @@ func (s *driverServer) Fingerprint(
 				return
 			}
 		}
-		out.changed(fingerprintToWire(fingerprint))
+		out.sendIfChanged(fingerprintToWire(fingerprint))
 	}
 	return s.supervise(stream.Context(), "driver fingerprint", func(ctx context.Context) error {
 		return s.plugin.Fingerprint(ctx, report)
@@ -142,7 +142,7 @@ func (s *driverServer) TaskStats(
 	defer out.close()
 	id := request.GetTaskId()
 	err := s.plugin.TaskStats(stream.Context(), id, request.GetCollectionInterval().AsDuration(),
-		func(usage TaskUsage) { out.always(taskUsageToWire(id, usage)) })
+		func(usage TaskUsage) { out.sendAlways(taskUsageToWire(id, usage)) })
 	return wireError(stream.Context(), err)
 }
 
@@ -152,7 +152,7 @@ func (s *driverServer) TaskEvents(
 	out := &sender[*driverpb.DriverTaskEvent]{send: stream.Send}
 	defer out.close()
 	return s.supervise(stream.Context(), "task events", func(ctx context.Context) error {
-		return s.plugin.TaskEvents(ctx, func(event TaskEvent) { out.always(eventToWire(event)) })
+		return s.plugin.TaskEvents(ctx, func(event TaskEvent) { out.sendAlways(eventToWire(event)) })
 	})
 }
 

@@ -45,7 +45,7 @@ func (s *driverServer) ExecTaskStreaming(stream execServer) error {
 	hadInput := discardInput(stream)
 	result, err := s.plugin.ExecTask(ctx, setup.GetTaskId(), setup.GetCommand(), 0)
 	if err != nil {
-		// Nomad's CLI shows a long error only as "unexpected EOF".
+		// Also print the error on stderr, because Nomad's CLI shows a long error only as "unexpected EOF".
 		_ = stream.Send(&driverpb.ExecTaskStreamingResponse{Stderr: &driverpb.ExecTaskStreamingIOOperation{Data: fmt.Appendln(nil, err)}})
 		return wireError(ctx, err)
 	}

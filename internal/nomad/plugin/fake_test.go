@@ -10,20 +10,20 @@ import (
 	"github.com/gangd/gangd/internal/nomad/plugin/schema"
 )
 
-// fake implements plugin.Plugin, for both fakeDevice and fakeDriver.
-type fake struct {
+// fakePlugin implements plugin.Plugin, for both fakeDevice and fakeDriver.
+type fakePlugin struct {
 	on bool
 }
 
-func (*fake) Info() plugin.Info { return plugin.Info{Name: "fake", Version: "1.2.3"} }
+func (*fakePlugin) Info() plugin.Info { return plugin.Info{Name: "fake", Version: "1.2.3"} }
 
-func (*fake) ConfigSchema() *schema.Spec {
+func (*fakePlugin) ConfigSchema() *schema.Spec {
 	return schema.Object(schema.Fields{
 		"on": schema.Default(schema.Attr("on", schema.Bool, false), schema.Literal("true")),
 	})
 }
 
-func (f *fake) SetConfig(config plugin.Config) error {
+func (f *fakePlugin) SetConfig(config plugin.Config) error {
 	var settings struct {
 		On bool `codec:"on"`
 	}
@@ -34,7 +34,7 @@ func (f *fake) SetConfig(config plugin.Config) error {
 
 // fakeDevice reports each of its inventories in turn, and then blocks.
 type fakeDevice struct {
-	fake
+	fakePlugin
 	inventory   [][]plugin.DeviceGroup
 	reservation plugin.Reservation
 	reserved    []string
@@ -67,7 +67,7 @@ func (d *fakeDevice) Stats(
 
 // fakeDriver returns preset results and records its calls.
 type fakeDriver struct {
-	fake
+	fakePlugin
 	started plugin.Started
 	exit    plugin.ExitResult
 	status  plugin.TaskStatus

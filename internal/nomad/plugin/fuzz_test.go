@@ -28,13 +28,13 @@ func FuzzConfig(f *testing.F) {
 		var got settings
 		if err := plugin.Config(text).Decode(&got); err != nil {
 			if !strings.Contains(err.Error(), "configuration") || len(err.Error()) > 1<<10+6*len(text) {
-				t.Errorf("an error of %d bytes: %.200v", len(err.Error()), err)
+				t.Errorf("the error of %d bytes is too long, or does not mention the configuration: %.200v", len(err.Error()), err)
 			}
 			return
 		}
 		var back settings
-		if err := plugin.Config(reencode(t, got)).Decode(&back); err != nil || !same(got, back) {
-			t.Errorf("%+v comes back as %+v: %v", got, back, err)
+		if err := plugin.Config(reencode(t, got)).Decode(&back); err != nil || !equalSettings(got, back) {
+			t.Errorf("%+v is %+v after a round trip (error %v)", got, back, err)
 		}
 	})
 }
@@ -85,8 +85,8 @@ func plainValue(v reflect.Value) any {
 	return v.Interface()
 }
 
-// same is reflect.DeepEqual, except for Free, whose types depend on the encoder.
-func same(a, b settings) bool {
+// equalSettings is reflect.DeepEqual, except that it ignores Free, whose types depend on the encoder.
+func equalSettings(a, b settings) bool {
 	a.Free = nil
 	b.Free = nil
 	return reflect.DeepEqual(a, b)

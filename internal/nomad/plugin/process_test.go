@@ -56,7 +56,7 @@ func pluginCommand(t *testing.T, role string) *exec.Cmd {
 
 // The test uses go-plugin's client, as Nomad does, to start a plugin, shake hands, read its log and stop it.
 func TestPluginProcess(t *testing.T) {
-	log := make(lines, 64)
+	log := make(logLines, 64)
 	client := goplugin.NewClient(&goplugin.ClientConfig{
 		HandshakeConfig:  plugin.Handshake,
 		Plugins:          plugin.DeviceSet(nil, nil),
@@ -70,11 +70,11 @@ func TestPluginProcess(t *testing.T) {
 		t.Fatal(err)
 	}
 	conn := protocol.(*goplugin.GRPCClient).Conn
-	info, err := basepb.NewBasePluginClient(conn).PluginInfo(deadline(t), nil)
+	info, err := basepb.NewBasePluginClient(conn).PluginInfo(timeoutContext(t), nil)
 	if err != nil || info.GetName() != "fake" {
 		t.Fatalf("PluginInfo: %v, %v", info, err)
 	}
-	if _, err := devicepb.NewDevicePluginClient(conn).Reserve(deadline(t), &devicepb.ReserveRequest{DeviceIds: []string{"GPU-1"}}); err != nil {
+	if _, err := devicepb.NewDevicePluginClient(conn).Reserve(timeoutContext(t), &devicepb.ReserveRequest{DeviceIds: []string{"GPU-1"}}); err != nil {
 		t.Fatal(err)
 	}
 	for line := log.next(t); ; line = log.next(t) {
@@ -87,7 +87,7 @@ func TestPluginProcess(t *testing.T) {
 	}
 	client.Kill()
 	if !client.Exited() {
-		t.Error("the plugin lives on after it was asked to end")
+		t.Error("the plugin is still running after Kill")
 	}
 }
 
@@ -109,14 +109,14 @@ func TestPlugin_SurvivesClosedPipes(t *testing.T) {
 	defer command.Wait()
 	defer command.Process.Kill()
 
-	// "1|2|unix|/tmp/plugin123|grpc|"
+	// The handshake line looks like "1|2|unix|/tmp/plugin123|grpc|".
 	line, err := bufio.NewReader(stdout).ReadString('\n')
 	if err != nil {
 		t.Fatal(err)
 	}
 	parts := strings.Split(strings.TrimSpace(line), "|")
 	if len(parts) < 5 || parts[0] != "1" || parts[1] != "2" || parts[2] != "unix" || parts[4] != "grpc" {
-		t.Fatalf("handshake %q", line)
+		t.Fatalf("got handshake %q, want protocol version 2 with gRPC on a Unix socket", line)
 	}
 	stdout.Close()
 	stderr.Close()
@@ -126,9 +126,9 @@ func TestPlugin_SurvivesClosedPipes(t *testing.T) {
 	}
 	defer conn.Close()
 	for range 3 {
-		response, err := devicepb.NewDevicePluginClient(conn).Reserve(deadline(t), &devicepb.ReserveRequest{})
+		response, err := devicepb.NewDevicePluginClient(conn).Reserve(timeoutContext(t), &devicepb.ReserveRequest{})
 		if err != nil {
-			t.Fatalf("the plugin is gone with its reader: %v", err)
+			t.Fatalf("the plugin died after its pipes were closed: %v", err)
 		}
 		if pid := response.GetContainerRes().GetEnvs()["PID"]; pid != fmt.Sprint(command.Process.Pid) {
 			t.Fatalf("process %s answered, not %d", pid, command.Process.Pid)
@@ -140,15 +140,15 @@ func TestPlugin_ExitsIfNotStartedByNomad(t *testing.T) {
 	for _, role := range []string{"device", "driver"} {
 		output, err := pluginCommand(t, role).CombinedOutput()
 		if err == nil || !strings.Contains(string(output), "This binary is a plugin") {
-			t.Errorf("%s: %v, %s", role, err, output)
+			t.Errorf("%s: got error %v and output %s, want a failure with go-plugin's notice", role, err, output)
 		}
 	}
 }
 
-// lines is a log writer whose lines a test can wait for.
-type lines chan string
+// logLines is a log writer whose lines a test can wait for.
+type logLines chan string
 
-func (l lines) Write(line []byte) (int, error) {
+func (l logLines) Write(line []byte) (int, error) {
 	select {
 	case l <- string(line):
 	default: // drop the line; no test reads that many
@@ -156,7 +156,7 @@ func (l lines) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-func (l lines) next(t *testing.T) string {
+func (l logLines) next(t *testing.T) string {
 	t.Helper()
 	select {
 	case line := <-l:

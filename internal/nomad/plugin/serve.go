@@ -108,8 +108,8 @@ func serve(set plugin.PluginSet, logger hclog.Logger) {
 }
 
 // surviveBrokenPipes makes a write to stderr fail instead of killing the process when the Nomad agent has died, so
-// that a new agent can reattach to this process. It installs a handler for SIGPIPE, because the plugin's tasks would
-// inherit an ignored signal.
+// that a new agent can reattach to this process. It handles SIGPIPE instead of ignoring it, because the plugin's
+// tasks would inherit an ignored signal.
 func surviveBrokenPipes() {
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 }

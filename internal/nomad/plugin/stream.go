@@ -27,19 +27,19 @@ type streamSupervisor struct {
 // supervise calls serve, and calls it again after a backoff whenever it returns before ctx ends. The stream stays
 // open meanwhile, so that Nomad keeps the last reported state. If the stream ended, Nomad would drop the plugin's
 // devices.
-func (h streamSupervisor) supervise(ctx context.Context, name string, serve func(context.Context) error) error {
-	delays := retry.Exponential(h.backoff.first, h.backoff.longest)
+func (s streamSupervisor) supervise(ctx context.Context, name string, serve func(context.Context) error) error {
+	delays := retry.Exponential(s.backoff.first, s.backoff.longest)
 	for {
 		started := time.Now()
 		err := serve(ctx)
 		if ctx.Err() != nil {
 			return wireError(ctx, ctx.Err())
 		}
-		if time.Since(started) > h.backoff.longest {
+		if time.Since(started) > s.backoff.longest {
 			delays.Reset()
 		}
 		pause := delays.NextBackOff()
-		h.logger.Error(name+" stream ended unexpectedly; restarting it and keeping its last report",
+		s.logger.Error(name+" stream ended unexpectedly; restarting it and keeping its last report",
 			"error", err, "pause", pause.String())
 		if retry.Sleep(ctx, pause) != nil {
 			return wireError(ctx, ctx.Err())
@@ -57,15 +57,15 @@ type sender[M proto.Message] struct {
 	closed bool
 }
 
-// always sends message. A failed send ends the stream, which the plugin detects through its context.
-func (s *sender[M]) always(message M) {
+// sendAlways sends message. A failed send ends the stream, which the plugin detects through its context.
+func (s *sender[M]) sendAlways(message M) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.deliver(message)
 }
 
-// changed sends message unless it equals the previous one. Each message makes Nomad register its node again.
-func (s *sender[M]) changed(message M) {
+// sendIfChanged sends message unless it equals the previous one. Each message makes Nomad register its node again.
+func (s *sender[M]) sendIfChanged(message M) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.sent && proto.Equal(s.last, message) {

@@ -21,19 +21,19 @@ import (
 
 const testTimeout = 10 * time.Second
 
-func deadline(t *testing.T) context.Context {
+func timeoutContext(t *testing.T) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-func gpu(name string, devices ...plugin.Device) plugin.DeviceGroup {
+func gpuGroup(name string, devices ...plugin.Device) plugin.DeviceGroup {
 	return plugin.DeviceGroup{Vendor: "gangd", Type: "gpu", Name: name, Devices: devices}
 }
 
-// names summarizes a snapshot as its groups and their devices, with "!" after each unhealthy device.
-func names(snapshot *devicepb.FingerprintResponse) string {
+// summarize describes a snapshot as its groups and their devices, with "!" after each unhealthy device.
+func summarize(snapshot *devicepb.FingerprintResponse) string {
 	var parts []string
 	for _, group := range snapshot.GetDeviceGroup() {
 		name := group.GetDeviceName()
@@ -53,32 +53,32 @@ func TestFingerprint_SendsOnlyValidChanges(t *testing.T) {
 	two := plugin.Device{ID: "2", Healthy: true}
 	unhealthy := plugin.Device{ID: "1", HealthDescription: "XID 79"}
 	with := func(attribute plugin.Attribute) plugin.DeviceGroup {
-		group := gpu("refused", one)
+		group := gpuGroup("refused", one)
 		group.Attributes = map[string]plugin.Attribute{"a": attribute}
 		return group
 	}
 	device := &fakeDevice{inventory: [][]plugin.DeviceGroup{
 		{},
-		{gpu("a", one, two), gpu("b")},
-		{gpu("a", one, two), gpu("b")},
-		{gpu("b"), gpu("a", two, one)},
-		{gpu("refused", plugin.Device{})},
-		{gpu("refused", one, one)},
-		{gpu("refused"), gpu("refused")},
+		{gpuGroup("a", one, two), gpuGroup("b")},
+		{gpuGroup("a", one, two), gpuGroup("b")},
+		{gpuGroup("b"), gpuGroup("a", two, one)},
+		{gpuGroup("refused", plugin.Device{})},
+		{gpuGroup("refused", one, one)},
+		{gpuGroup("refused"), gpuGroup("refused")},
 		{{Vendor: "refused", Type: "gpu"}},
 		{with(plugin.Attribute{})},
 		{with(plugin.IntAttribute(1, "furlong"))},
-		{gpu("a", unhealthy, two), gpu("b")},
+		{gpuGroup("a", unhealthy, two), gpuGroup("b")},
 	}}
 	client := plugintest.ServeDevice(t, device)
-	stream, err := client.Device.Fingerprint(deadline(t), nil)
+	stream, err := client.Device.Fingerprint(timeoutContext(t), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"", "a 1 2, b", "a 1! 2, b"} {
 		snapshot, err := stream.Recv()
-		if err != nil || names(snapshot) != want {
-			t.Fatalf("received %q, %v, want %q", names(snapshot), err, want)
+		if err != nil || summarize(snapshot) != want {
+			t.Fatalf("received %q, %v, want %q", summarize(snapshot), err, want)
 		}
 	}
 }
@@ -89,33 +89,33 @@ type flakyDevice struct {
 	calls atomic.Int32
 }
 
-func (r *flakyDevice) Fingerprint(_ context.Context, report func([]plugin.DeviceGroup)) error {
-	switch r.calls.Add(1) {
+func (d *flakyDevice) Fingerprint(_ context.Context, report func([]plugin.DeviceGroup)) error {
+	switch d.calls.Add(1) {
 	case 1:
-		report([]plugin.DeviceGroup{gpu("first")})
+		report([]plugin.DeviceGroup{gpuGroup("first")})
 		return errors.New("NVML is gone")
 	case 2:
 		return nil
 	case 3:
-		report([]plugin.DeviceGroup{gpu("first")})
+		report([]plugin.DeviceGroup{gpuGroup("first")})
 		return errors.New("NVML is gone again")
 	}
-	report([]plugin.DeviceGroup{gpu("second")})
+	report([]plugin.DeviceGroup{gpuGroup("second")})
 	return nil
 }
 
 func TestFingerprint_RestartsAfterEarlyReturn(t *testing.T) {
 	device := &flakyDevice{}
 	conn := plugintest.Connect(t, plugin.FastRetryDeviceSet(device, hclog.NewNullLogger()))
-	ctx, cancel := context.WithCancel(deadline(t))
+	ctx, cancel := context.WithCancel(timeoutContext(t))
 	stream, err := devicepb.NewDevicePluginClient(conn).Fingerprint(ctx, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"first", "second"} {
 		snapshot, err := stream.Recv()
-		if err != nil || names(snapshot) != want {
-			t.Fatalf("received %q, %v, want %q", names(snapshot), err, want)
+		if err != nil || summarize(snapshot) != want {
+			t.Fatalf("received %q, %v, want %q", summarize(snapshot), err, want)
 		}
 	}
 	for device.calls.Load() < 10 { // Fingerprint is still restarted, and the stream stays open
@@ -131,7 +131,7 @@ func TestFingerprint_RestartsAfterEarlyReturn(t *testing.T) {
 
 func TestStats_StreamStaysOpenWithoutReporter(t *testing.T) {
 	client := plugintest.ServeDevice(t, struct{ plugin.DevicePlugin }{&fakeDevice{}})
-	ctx, cancel := context.WithCancel(deadline(t))
+	ctx, cancel := context.WithCancel(timeoutContext(t))
 	stream, err := client.Device.Stats(ctx, &devicepb.StatsRequest{})
 	if err != nil {
 		t.Fatal(err)
@@ -151,7 +151,7 @@ func TestStats_StreamStaysOpenWithoutReporter(t *testing.T) {
 	}
 	cancel()
 	if err := <-ended; status.Code(err) != codes.Canceled {
-		t.Errorf("the stream ended with %v", err)
+		t.Errorf("the stream ended with %v, want Canceled", err)
 	}
 }
 
@@ -164,7 +164,7 @@ func (*flakyDriver) Fingerprint(_ context.Context, report func(plugin.Fingerprin
 		report(plugin.Fingerprint{Health: health})
 		report(plugin.Fingerprint{Attributes: map[string]plugin.Attribute{"a": {}}})
 	}
-	return errors.New("lost its mind")
+	return errors.New("fingerprint failed")
 }
 
 func (*flakyDriver) TaskEvents(_ context.Context, report func(plugin.TaskEvent)) error {
@@ -175,7 +175,7 @@ func (*flakyDriver) TaskEvents(_ context.Context, report func(plugin.TaskEvent))
 func TestDriverStreams_RestartAfterEarlyReturn(t *testing.T) {
 	conn := plugintest.Connect(t, plugin.FastRetryDriverSet(&flakyDriver{}, hclog.NewNullLogger()))
 	client := driverpb.NewDriverClient(conn)
-	fingerprints, err := client.Fingerprint(deadline(t), nil)
+	fingerprints, err := client.Fingerprint(timeoutContext(t), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -190,7 +190,7 @@ func TestDriverStreams_RestartAfterEarlyReturn(t *testing.T) {
 	if want := []driverpb.FingerprintResponse_HealthState{0, 1, 2, 0, 1}; !slices.Equal(healths, want) {
 		t.Errorf("received %v, want %v", healths, want)
 	}
-	events, err := client.TaskEvents(deadline(t), nil)
+	events, err := client.TaskEvents(timeoutContext(t), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

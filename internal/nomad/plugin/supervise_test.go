@@ -31,7 +31,7 @@ func TestSupervise_BacksOffExponentially(t *testing.T) {
 			t.Errorf("called at %v s, want %v", seconds, want)
 		}
 		if err == nil {
-			t.Error("the stream ended in order, which Nomad takes for the plugin's wish")
+			t.Error("supervise returned nil, want an error: Nomad treats a clean end of the stream as intentional")
 		}
 	})
 }
@@ -47,17 +47,17 @@ func TestSender_DropsMessagesAfterClose(t *testing.T) {
 		return nil
 	}}
 	for _, value := range []int32{1, 1, 2} {
-		out.changed(wrapperspb.Int32(value))
+		out.sendIfChanged(wrapperspb.Int32(value))
 	}
-	out.always(wrapperspb.Int32(2))
+	out.sendAlways(wrapperspb.Int32(2))
 	out.close()
-	out.always(wrapperspb.Int32(3))
+	out.sendAlways(wrapperspb.Int32(3))
 	if want := []int32{1, 2, 2}; !slices.Equal(sent, want) {
 		t.Errorf("sent %v, want %v", sent, want)
 	}
 	broken := &sender[*wrapperspb.Int32Value]{send: out.send}
-	broken.always(wrapperspb.Int32(-1))
-	broken.always(wrapperspb.Int32(4))
+	broken.sendAlways(wrapperspb.Int32(-1))
+	broken.sendAlways(wrapperspb.Int32(4))
 	if len(sent) != 3 {
 		t.Errorf("sent %v on a broken stream", sent)
 	}

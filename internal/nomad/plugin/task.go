@@ -21,7 +21,7 @@ type TaskConfig struct {
 
 	User             string
 	AllocDir         string
-	StdoutPath       string // FIFOs: opening one for writing blocks until Nomad's log collector reads
+	StdoutPath       string // both paths are FIFOs: opening one for writing blocks until Nomad's log collector reads
 	StderrPath       string
 	NetworkNamespace string // path of the group's network namespace; empty for the host's
 
@@ -97,7 +97,7 @@ type TaskStatus struct {
 	Attributes  map[string]string
 }
 
-// TaskUsage is a task's resource usage, in total and by process ID.
+// TaskUsage is a task's resource usage, in total and for each process ID.
 type TaskUsage struct {
 	At        time.Time
 	Total     Usage

@@ -61,25 +61,25 @@ func canonical(encoded string) string {
 	return strings.Join(fields, "")
 }
 
-// raw is a gRPC codec for messages that are already encoded.
-type raw struct{}
+// rawCodec is a gRPC codec for messages that are already encoded.
+type rawCodec struct{}
 
-func (raw) Name() string { return "proto" }
-func (raw) Marshal(v any) (mem.BufferSlice, error) {
+func (rawCodec) Name() string { return "proto" }
+func (rawCodec) Marshal(v any) (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.SliceBuffer(*v.(*[]byte))}, nil
 }
-func (raw) Unmarshal(data mem.BufferSlice, v any) error {
+func (rawCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	*v.(*[]byte) = data.Materialize()
 	return nil
 }
 
-var _ encoding.CodecV2 = raw{}
+var _ encoding.CodecV2 = rawCodec{}
 
 func exchange(t *testing.T, conn *grpc.ClientConn, method, request string) (string, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method, grpc.ForceCodecV2(raw{}))
+	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method, grpc.ForceCodecV2(rawCodec{}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -138,7 +138,7 @@ func TestDevice_WireFormat(t *testing.T) {
 		}
 	}
 	if !device.on || !slices.Equal(device.reserved, []string{"GPU-1", "GPU-2"}) || device.interval != 7*time.Second {
-		t.Errorf("the plugin heard on=%v, IDs %q, interval %v", device.on, device.reserved, device.interval)
+		t.Errorf("the plugin received on=%v, IDs %q, interval %v", device.on, device.reserved, device.interval)
 	}
 }
 
@@ -183,12 +183,12 @@ func TestDriver_WireFormat(t *testing.T) {
 		"exec id [echo x] 2s",
 	}
 	if calls := driver.calls(); !slices.Equal(calls, want) {
-		t.Errorf("the driver heard\n%q, want\n%q", calls, want)
+		t.Errorf("the driver received\n%q, want\n%q", calls, want)
 	}
 }
 
 // Nomad acts on these status codes, so a code from the plugin's own gRPC calls must not leak.
-func TestErrorsOnTheWire(t *testing.T) {
+func TestErrors_DoNotLeakStatusCodes(t *testing.T) {
 	unavailable := status.Error(codes.Unavailable, "keeper is gone")
 	for _, test := range []struct {
 		name string

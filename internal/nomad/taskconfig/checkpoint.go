@@ -24,9 +24,11 @@ type Checkpoint struct {
 	Signal syscall.Signal `json:"signal"`
 	// StopSignal requests the last checkpoint of an attempt.
 	StopSignal syscall.Signal `json:"stop_signal"`
-	// StopFallback replaces a default StopSignal that the program does not handle.
+	// StopFallback is sent instead of StopSignal if the program does not handle StopSignal. It is 0 if StopSignal was
+	// set explicitly.
 	StopFallback syscall.Signal `json:"stop_fallback"`
-	// Chosen has bit N set if the gang explicitly selects signal N, or if the template does and N is not the default.
+	// Chosen is a bit set of the signals that were selected explicitly. Bit N is set if the gang selects signal N. It
+	// is also set if the template selects N, unless N is the default signal.
 	Chosen uint64 `json:"chosen,omitempty"`
 	// Settle is how long the files must be unchanged to count as complete.
 	Settle time.Duration         `json:"settle_ns"`
@@ -44,32 +46,33 @@ type Checkpoint struct {
 func DefaultCheckpoint() Checkpoint { return Config{}.checkpoint(func(string, string) {}) }
 
 // With returns s with the options applied. They must be valid.
-func (s Checkpoint) With(o gang.CheckpointOptions) Checkpoint {
-	s.Chosen |= (1<<signals[o.Signal] | 1<<signals[o.StopSignal]) &^ 1
+func (c Checkpoint) With(o gang.CheckpointOptions) Checkpoint {
+	c.Chosen |= (1<<signals[o.Signal] | 1<<signals[o.StopSignal]) &^ 1
 	if o.Signal != "" {
-		s.Signal = signals[o.Signal]
-		if s.StopFallback != 0 {
-			s.StopSignal = s.Signal
+		c.Signal = signals[o.Signal]
+		if c.StopFallback != 0 {
+			c.StopSignal = c.Signal
 		}
 	}
 	if o.StopSignal != "" {
-		s.StopSignal = signals[o.StopSignal]
-		s.StopFallback = 0
+		c.StopSignal = signals[o.StopSignal]
+		c.StopFallback = 0
 	}
 	if o.Keep != "" {
-		s.KeepNewest = o.Keep == gang.KeepNewest
+		c.KeepNewest = o.Keep == gang.KeepNewest
 	}
-	s.Settle = cmp.Or(o.Settle, s.Settle)
-	s.Layout = cmp.Or(gang.CheckpointLayout(o.Layout), s.Layout)
-	s.Marker = cmp.Or(o.Marker, s.Marker)
-	if s.SharedDir != "" {
-		s.Layout = gang.LayoutMerged
-		s.KeepNewest = false
+	c.Settle = cmp.Or(o.Settle, c.Settle)
+	c.Layout = cmp.Or(gang.CheckpointLayout(o.Layout), c.Layout)
+	c.Marker = cmp.Or(o.Marker, c.Marker)
+	if c.SharedDir != "" {
+		c.Layout = gang.LayoutMerged
+		c.KeepNewest = false
 	}
-	return s
+	return c
 }
 
-// checkpoint parses the checkpoint attributes, and passes each one's problem, or "", to check.
+// checkpoint parses the checkpoint attributes. It reports each invalid attribute by calling check, which ignores an
+// empty problem.
 func (c Config) checkpoint(check func(attribute, problem string)) Checkpoint {
 	choice := func(attribute, value string, valid []string) string {
 		if value != "" && !slices.Contains(valid, value) {
@@ -77,7 +80,7 @@ func (c Config) checkpoint(check func(attribute, problem string)) Checkpoint {
 		}
 		return value
 	}
-	settle, problem := duration(cmp.Or(c.CheckpointSettle, "1s"), gang.MinSettle, gang.MaxSettle)
+	settle, problem := parseDuration(cmp.Or(c.CheckpointSettle, "1s"), gang.MinSettle, gang.MaxSettle)
 	check("checkpoint_dir", c.sharedDirProblem())
 	if _, err := gang.ParseMarker(c.CheckpointMarker); err != nil && c.CheckpointMarker != "" {
 		check("checkpoint_marker", fmt.Sprintf("%q %v", c.CheckpointMarker, err))
@@ -87,7 +90,7 @@ func (c Config) checkpoint(check func(attribute, problem string)) Checkpoint {
 		Signal: syscall.SIGUSR1, StopSignal: syscall.SIGUSR1, StopFallback: syscall.SIGTERM,
 		Layout: gang.LayoutAuto, SharedDir: c.CheckpointDir,
 	}
-	s := defaults.With(gang.CheckpointOptions{
+	settings := defaults.With(gang.CheckpointOptions{
 		Keep:       choice("checkpoint_keep", c.CheckpointKeep, gang.CheckpointKeeps),
 		Layout:     choice("checkpoint_layout", c.CheckpointLayout, gang.CheckpointLayouts),
 		Signal:     choice("checkpoint_signal", c.CheckpointSignal, gang.CheckpointSignals),
@@ -95,8 +98,8 @@ func (c Config) checkpoint(check func(attribute, problem string)) Checkpoint {
 		Settle:     settle,
 		Marker:     c.CheckpointMarker,
 	})
-	s.Chosen &^= 1 << defaults.Signal
-	return s
+	settings.Chosen &^= 1 << defaults.Signal
+	return settings
 }
 
 func (c Config) sharedDirProblem() string {

@@ -15,9 +15,9 @@ func TestCheckpoint_GangOverridesTemplate(t *testing.T) {
 		options  gang.CheckpointOptions
 		want     Checkpoint
 	}{
-		"the default stop signal follows": {Config{}, gang.CheckpointOptions{Signal: "SIGUSR2"}, Checkpoint{usr2, usr2, term, 1 << usr2, time.Second, gang.LayoutAuto, "", false, ""}},
-		"an explicit one stays":           {Config{StopSignal: "SIGTERM"}, gang.CheckpointOptions{Signal: "none"}, Checkpoint{0, term, 0, 1 << term, time.Second, gang.LayoutAuto, "", false, ""}},
-		"all others": {
+		"a default stop signal follows the gang's signal": {Config{}, gang.CheckpointOptions{Signal: "SIGUSR2"}, Checkpoint{usr2, usr2, term, 1 << usr2, time.Second, gang.LayoutAuto, "", false, ""}},
+		"an explicit stop signal is kept":                 {Config{StopSignal: "SIGTERM"}, gang.CheckpointOptions{Signal: "none"}, Checkpoint{0, term, 0, 1 << term, time.Second, gang.LayoutAuto, "", false, ""}},
+		"all other options": {
 			Config{CheckpointKeep: "newest"}, gang.CheckpointOptions{StopSignal: "none", Settle: time.Minute, Layout: "merged", Keep: "all"},
 			Checkpoint{usr1, 0, 0, 0, time.Minute, gang.LayoutMerged, "", false, ""},
 		},
@@ -50,7 +50,7 @@ func TestParse_CheckpointDir(t *testing.T) {
 	} {
 		c.block["command"] = "train"
 		if _, errs := Parse(c.block); (len(errs) == 0) != c.valid {
-			t.Errorf("%v: %v", c.block, errs)
+			t.Errorf("%v: wrong validation result: got errors %v", c.block, errs)
 		}
 	}
 }

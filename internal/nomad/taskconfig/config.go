@@ -177,9 +177,9 @@ type Settings struct {
 	RunAsTenant  bool
 	RunAsService bool
 	Isolation    gang.Isolation
-	// ParkBytes is 0 if lanes park no models.
+	// ParkBytes is the host RAM in which a lane may park models. It is 0 if parking is disabled.
 	ParkBytes int64
-	// StopTimeout is 0 for the default limits.
+	// StopTimeout is how long a runner may take to stop a run. It is 0 if the default limits apply.
 	StopTimeout    time.Duration
 	PrivateNetwork bool
 	LoadTogether   bool
@@ -188,7 +188,7 @@ type Settings struct {
 // ValidationError describes what is wrong with one attribute, and how to fix it.
 type ValidationError struct{ Attribute, Problem string }
 
-func (f ValidationError) Error() string { return f.Attribute + ": " + f.Problem }
+func (e ValidationError) Error() string { return e.Attribute + ": " + e.Problem }
 
 // Settings validates and parses the block. It returns all validation errors, in the order of Attributes.
 func (c Config) Settings() (Settings, []ValidationError) {
@@ -209,11 +209,11 @@ func (c Config) Settings() (Settings, []ValidationError) {
 	s.Launcher = len(c.Launcher) > 0
 	s.Isolation = c.Isolation()
 	check("image", c.imageProblem())
-	if c.Image != "" { // the driver checks this for a gang's own image, so that the template's other gangs still run
+	if c.Image != "" { // if a gang brings its own image, the driver checks this instead, so that the template's other gangs still run
 		check("env", ImageEnvProblem(c.Env))
 	}
 	var problem string
-	s.KillGrace, problem = duration(c.KillGrace, 0, MaxGrace)
+	s.KillGrace, problem = parseDuration(c.KillGrace, 0, MaxGrace)
 	check("kill_grace", problem)
 	if len(c.Launcher) > 0 && c.Launcher[0] == "" {
 		check("launcher", `the first element is empty: set it to the program that starts the command, such as "apptainer"`)
@@ -221,12 +221,12 @@ func (c Config) Settings() (Settings, []ValidationError) {
 	s.LoadTogether, problem = c.loadTogether()
 	check(LoadTogether, problem)
 	if c.NUMA != "" {
-		check("numa", oneOf(c.NUMA, NUMAAuto, NUMAOff))
+		check("numa", choiceProblem(c.NUMA, NUMAAuto, NUMAOff))
 	}
 	s.ParkBytes, problem = c.parkBytes()
 	check(ParkMemory, problem)
 	if c.PrivateNetwork != "" {
-		check("private_network", oneOf(c.PrivateNetwork, "true", "false"))
+		check("private_network", choiceProblem(c.PrivateNetwork, "true", "false"))
 	}
 	s.PrivateNetwork = c.PrivateNetwork == "true"
 	if s.PrivateNetwork && s.Launcher {
@@ -234,10 +234,10 @@ func (c Config) Settings() (Settings, []ValidationError) {
 	} else if s.PrivateNetwork && slices.Contains(c.AllowOverrides, gang.OverridePorts) {
 		check("private_network", `makes ports unreachable: remove "ports" from allow_overrides`)
 	}
-	check("processes", oneOf(c.Processes, PerGPU, PerNode))
-	check("protocol", oneOf(c.Protocol, ProtocolGangd, ProtocolNone))
+	check("processes", choiceProblem(c.Processes, PerGPU, PerNode))
+	check("protocol", choiceProblem(c.Protocol, ProtocolGangd, ProtocolNone))
 	if c.ReadyTimeout != "" {
-		s.ReadyTimeout, problem = duration(c.ReadyTimeout, MinReadyTimeout, MaxReadyTimeout)
+		s.ReadyTimeout, problem = parseDuration(c.ReadyTimeout, MinReadyTimeout, MaxReadyTimeout)
 		check("ready_timeout", problem)
 	}
 	s.RunAsTenant = c.RunAs == RunAsTenant
@@ -251,11 +251,11 @@ func (c Config) Settings() (Settings, []ValidationError) {
 	if c.StopTimeout != "" && c.Protocol == ProtocolNone {
 		check("stop_timeout", `requires protocol = "gangd": use kill_grace`)
 	} else if c.StopTimeout != "" {
-		s.StopTimeout, problem = duration(c.StopTimeout, MinStopTimeout, MaxGrace)
+		s.StopTimeout, problem = parseDuration(c.StopTimeout, MinStopTimeout, MaxGrace)
 		check("stop_timeout", problem)
 	}
 	if c.VisibleDevices != "" {
-		check("visible_devices", oneOf(c.VisibleDevices, DevicesIndex, DevicesUUID))
+		check("visible_devices", choiceProblem(c.VisibleDevices, DevicesIndex, DevicesUUID))
 	}
 	return s, errs
 }
@@ -269,14 +269,14 @@ func envProblem(env map[string]string) string {
 	return ""
 }
 
-func oneOf(value, a, b string) string {
+func choiceProblem(value, a, b string) string {
 	if value == a || value == b {
 		return ""
 	}
 	return fmt.Sprintf("%q is neither %q nor %q", value, a, b)
 }
 
-func duration(text string, minimum, maximum time.Duration) (time.Duration, string) {
+func parseDuration(text string, minimum, maximum time.Duration) (time.Duration, string) {
 	d, err := timespan.Parse(text)
 	switch {
 	case err != nil:

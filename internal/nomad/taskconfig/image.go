@@ -22,7 +22,8 @@ const NoApptainer = "images do not run under Apptainer"
 var (
 	// apptainerMount matches the variables with which Apptainer mounts something in a container.
 	apptainerMount = regexp.MustCompile(`^(APPTAINER|SINGULARITY)_(BIND|BINDPATH|MOUNT|OVERLAY|OVERLAYIMAGE|FUSESPEC|CONFIG_FILE)$`)
-	// apptainerExport matches the variables that Apptainer passes to a container. Its group is their name inside.
+	// apptainerExport matches the variables that Apptainer passes to a container. The capture group is the variable's
+	// name inside the container.
 	apptainerExport = regexp.MustCompile(`^(?:APPTAINER|SINGULARITY)ENV_(.+)$`)
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestImage(t *testing.T) {
+func TestParse_ValidatesImage(t *testing.T) {
 	for image, valid := range map[string]bool{
 		"ubuntu": true, "registry.example:5000/team/wan:1": true, "wan@sha256:" + strings.Repeat("a", 64): true,
 		"docker://wan": false, "/images/wan.sif": false, "wan:${meta.tag}": false, "wan 1": false,
@@ -17,6 +17,6 @@ func TestImage(t *testing.T) {
 		}
 	}
 	if _, errs := Parse(map[string]any{"command": "python", "image": "wan", "launcher": []any{"bwrap"}}); len(errs) != 1 {
-		t.Errorf("image with launcher: %v, want one fault", errs)
+		t.Errorf("image with launcher: %v, want one error", errs)
 	}
 }

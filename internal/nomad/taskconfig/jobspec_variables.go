@@ -6,7 +6,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// NodeVariables maps each node property that a translated job may refer to onto the lane's environment variable for it.
+// NodeVariables maps node properties to the lane's environment variables that hold them. These are the properties
+// that a translated job (a Nomad job that gangd runs as a gang) may refer to.
 var NodeVariables = map[string]string{
 	"attr.unique.hostname":           "GANGD_NODE_HOSTNAME",
 	"attr.unique.network.ip-address": "GANGD_NODE_ADDRESS",
@@ -42,7 +43,7 @@ func PortLabel(name string) (label string, ok bool) {
 }
 
 // JobspecReference returns a placeholder that ExpandRunVariables replaces with a variable or node property of a
-// translated job. It returns false unless name is a value that only the node knows.
+// translated job. It returns false if name is not one of the values that only the node knows.
 func JobspecReference(name string) (string, bool) {
 	if variable, isProperty := NodeVariables[name]; isProperty {
 		name = variable
@@ -54,12 +55,15 @@ func JobspecReference(name string) (string, bool) {
 }
 
 // HasDeferred reports whether text refers to a value that only a node knows.
-func HasDeferred(text string) bool { return deferred.MatchString(text) || inherited.MatchString(text) }
+func HasDeferred(text string) bool {
+	return deferredPattern.MatchString(text) || inheritedPattern.MatchString(text)
+}
 
-var inherited = regexp.MustCompile(`\$\{gangd\.node\.(\w+)(:-)?\}`)
+var inheritedPattern = regexp.MustCompile(`\$\{gangd\.node\.(\w+)(:-)?\}`)
 
 // InheritedReference returns a placeholder that ExpandInherited replaces with a variable of the node's environment.
-// An unset variable is empty in Nomad's templates, and stays ${NAME} in its env blocks.
+// If the variable is unset, the placeholder expands to "" if emptyIfUnset is true, as in Nomad's template blocks.
+// Otherwise it expands to ${NAME}, as in Nomad's env blocks.
 func InheritedReference(name string, emptyIfUnset bool) string {
 	if emptyIfUnset {
 		name += ":-"
@@ -69,8 +73,8 @@ func InheritedReference(name string, emptyIfUnset bool) string {
 
 // ExpandInherited replaces the references to the node's environment in text.
 func ExpandInherited(text string, env map[string]string) string {
-	return inherited.ReplaceAllStringFunc(text, func(match string) string {
-		parts := inherited.FindStringSubmatch(match)
+	return inheritedPattern.ReplaceAllStringFunc(text, func(match string) string {
+		parts := inheritedPattern.FindStringSubmatch(match)
 		if value, set := env[parts[1]]; !gang.IsReservedEnv(parts[1]) && (set || parts[2] != "") {
 			return value
 		}

@@ -8,7 +8,7 @@ func (c Config) loadTogether() (enabled bool, problem string) {
 	case c.LoadTogether == "" || c.LoadTogether == "false":
 		return false, ""
 	case c.LoadTogether != "true":
-		return false, oneOf(c.LoadTogether, "true", "false")
+		return false, choiceProblem(c.LoadTogether, "true", "false")
 	case c.Protocol == ProtocolNone:
 		return false, `requires protocol = "gangd"; other programs always start with their gang's ranks`
 	case c.ParkMemory != "":

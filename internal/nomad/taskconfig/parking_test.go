@@ -21,7 +21,7 @@ func TestParse_ParkMemory(t *testing.T) {
 	} {
 		s, errs := parseJSON(t, `{"command": "sh", `+attributes+`}`)
 		if s.ParkBytes != want.bytes || !strings.HasPrefix(joinErrors(errs), want.err) || len(errs) != min(len(want.err), 1) {
-			t.Errorf("%s: %d bytes, faults %v", attributes, s.ParkBytes, errs)
+			t.Errorf("%s: unexpected result: %d bytes, errors %v", attributes, s.ParkBytes, errs)
 		}
 	}
 }

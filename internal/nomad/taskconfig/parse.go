@@ -19,7 +19,7 @@ func Parse(block map[string]any) (Settings, []ValidationError) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(block)) {
 		if !slices.ContainsFunc(Attributes, func(a Attribute) bool { return a.Name == name }) {
-			addError(name, "unknown attribute; valid attributes: %s", strings.Join(names(), ", "))
+			addError(name, "unknown attribute; valid attributes: %s", strings.Join(attributeNames(), ", "))
 		}
 	}
 	invalid := make(map[string]bool)
@@ -31,17 +31,17 @@ func Parse(block map[string]any) (Settings, []ValidationError) {
 			}
 		}
 	}
-	s, more := c.Settings()
-	for _, f := range more {
-		if !invalid[f.Attribute] {
-			errs = append(errs, f)
+	s, settingsErrs := c.Settings()
+	for _, settingsErr := range settingsErrs {
+		if !invalid[settingsErr.Attribute] {
+			errs = append(errs, settingsErr)
 		}
 	}
 	slices.SortStableFunc(errs, func(x, y ValidationError) int { return strings.Compare(x.Attribute, y.Attribute) })
 	return s, errs
 }
 
-func names() []string {
+func attributeNames() []string {
 	out := make([]string, len(Attributes))
 	for i, a := range Attributes {
 		out[i] = a.Name

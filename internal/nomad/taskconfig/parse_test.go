@@ -28,7 +28,7 @@ func TestParse_ValidatesAttributes(t *testing.T) {
 
 		`{}`:                                                 "command: is required",
 		`{"command": ""}`:                                    "command: is required",
-		`{"command": "sh", "comand": "x"}`:                   "comand: unknown attribute; valid attributes: " + strings.Join(names(), ", "),
+		`{"command": "sh", "comand": "x"}`:                   "comand: unknown attribute; valid attributes: " + strings.Join(attributeNames(), ", "),
 		`{"command": ["sh"]}`:                                "command: expected a string, found a list",
 		`{"command": "sh", "args": "-c"}`:                    `args: expected a list of strings, found "-c"`,
 		`{"command": "sh", "args": ["-c", {}]}`:              "args: expected a list of strings, found a block at index 1",
@@ -54,8 +54,8 @@ func TestParse_ValidatesAttributes(t *testing.T) {
 
 func joinErrors(errs []ValidationError) string {
 	var all error
-	for _, f := range errs {
-		all = errors.Join(all, f)
+	for _, err := range errs {
+		all = errors.Join(all, err)
 	}
 	if all == nil {
 		return ""
@@ -66,11 +66,11 @@ func joinErrors(errs []ValidationError) string {
 func TestParse_SortsErrorsByAttribute(t *testing.T) {
 	_, errs := parseJSON(t, `{"protocol": "mpi", "args": 1, "nice": 1, "kill_grace": "-1s"}`)
 	var names []string
-	for _, f := range errs {
-		names = append(names, f.Attribute)
+	for _, err := range errs {
+		names = append(names, err.Attribute)
 	}
 	if want := []string{"args", "command", "kill_grace", "nice", "protocol"}; !slices.Equal(names, want) {
-		t.Errorf("faults of %q, want %q", names, want)
+		t.Errorf("got errors for %q, want %q", names, want)
 	}
 }
 
@@ -81,7 +81,7 @@ func TestParse_DefersVariablesToTheNode(t *testing.T) {
 		`{"command": "sh", "kill_grace": "${meta.grace}", "protocol": "%{ if true }none%{ endif }", "args": ["${attr.cpu.arch}"]}`,
 	} {
 		if _, errs := parseJSON(t, block); len(errs) != 0 {
-			t.Errorf("%s: %v", block, errs)
+			t.Errorf("%s: got errors %v, want none", block, errs)
 		}
 	}
 	_, errs := parseJSON(t, `{"command": "sh", "ready_timeout": "${meta.patience}"}`)
@@ -97,7 +97,7 @@ func TestParse_ReturnsSettings(t *testing.T) {
 	} {
 		want.Checkpoint = DefaultCheckpoint()
 		if got, errs := parseJSON(t, block); got != want || len(errs) != 0 {
-			t.Errorf("%s: %+v, %v", block, got, errs)
+			t.Errorf("%s: unexpected settings %+v or errors %v", block, got, errs)
 		}
 	}
 }
@@ -107,21 +107,21 @@ func TestAttributes_MatchConfigFields(t *testing.T) {
 	c := Default()
 	for _, a := range Attributes {
 		if is := c.stringField(a.Name) != nil; is != (a.Kind == KindString) {
-			t.Errorf("attribute %s: a text in the table: %v, in Config: %v", a.Name, a.Kind == KindString, is)
+			t.Errorf("attribute %s: is a string in Attributes: %v, in Config: %v", a.Name, a.Kind == KindString, is)
 		}
 		if is := c.listField(a.Name) != nil; is != (a.Kind == KindList) {
-			t.Errorf("attribute %s: a list in the table: %v, in Config: %v", a.Name, a.Kind == KindList, is)
+			t.Errorf("attribute %s: is a list in Attributes: %v, in Config: %v", a.Name, a.Kind == KindList, is)
 		}
 	}
 	if s, errs := c.Settings(); len(errs) != 1 || s.KillGrace != 5*time.Second || c.Processes != PerGPU || c.Protocol != ProtocolGangd {
-		t.Errorf("the defaults are %+v, with the faults %v", c, errs)
+		t.Errorf("the defaults are %+v, with errors %v; want only the error for the missing command", c, errs)
 	}
 }
 
 func TestParse_StopTimeoutAndPrivateNetwork(t *testing.T) {
 	s, errs := parseJSON(t, `{"command": "sh", "stop_timeout": "30s", "private_network": true, "image": "engine:1"}`)
 	if s.StopTimeout.Seconds() != 30 || !s.PrivateNetwork || len(errs) > 0 {
-		t.Errorf("settings %+v, faults %v", s, errs)
+		t.Errorf("got settings %+v and errors %v, want the block's values and no error", s, errs)
 	}
 	for _, attributes := range []string{
 		`"stop_timeout": "0s"`, `"stop_timeout": "11m"`, `"stop_timeout": 30`, `"stop_timeout": "30s", "protocol": "none"`,
@@ -129,7 +129,7 @@ func TestParse_StopTimeoutAndPrivateNetwork(t *testing.T) {
 		`"private_network": true, "launcher": ["docker"]`, `"private_network": true, "allow_overrides": ["ports"]`,
 	} {
 		if _, errs := parseJSON(t, `{"command": "sh", `+attributes+`}`); len(errs) != 1 || !strings.HasPrefix(attributes, `"`+errs[0].Attribute) {
-			t.Errorf("%s: faults %v", attributes, errs)
+			t.Errorf("%s: got errors %v, want one for the first attribute", attributes, errs)
 		}
 	}
 }
@@ -137,7 +137,7 @@ func TestParse_StopTimeoutAndPrivateNetwork(t *testing.T) {
 func TestParse_LoadTogether(t *testing.T) {
 	s, errs := parseJSON(t, `{"command": "sh", "load_together": true}`)
 	if !s.LoadTogether || len(errs) > 0 {
-		t.Errorf("settings %+v, faults %v", s, errs)
+		t.Errorf("got settings %+v and errors %v, want the block's values and no error", s, errs)
 	}
 	for _, attributes := range []string{
 		`"load_together": "yes"`,
@@ -148,7 +148,7 @@ func TestParse_LoadTogether(t *testing.T) {
 	} {
 		_, errs := parseJSON(t, `{"command": "sh", `+attributes+`}`)
 		if len(errs) != 1 || errs[0].Attribute != "load_together" {
-			t.Errorf("%s: faults %v", attributes, errs)
+			t.Errorf("%s: got errors %v, want one for the first attribute", attributes, errs)
 		}
 	}
 }

@@ -15,11 +15,12 @@ var (
 	// beforeScript matches the arguments that precede an inline script, such as "bash -o pipefail -ec".
 	beforeScript = regexp.MustCompile(`(^|[/ ])` + interpreter + `( -\S*)*$`)
 	scriptParam  = regexp.MustCompile(`(["']?)\$\{gangd\.(GANGD_PARAM\w*)\}(["']?)`)
-	// beforeWord matches a script up to a word that is certainly outside quotes, comments and here documents.
-	beforeWord = regexp.MustCompile(`^([^'"\\\x60#<]|\\\n|'[^'\\]+'|"[^"\\\x60(]+")*[\s=(]$`)
-	plainWord  = regexp.MustCompile(`^[\pL\pN_.,:/=+@%-]*$`)
-	// reparses matches a script that may pass a quoted word to another interpreter.
-	reparses = regexp.MustCompile(`(^|[\n;&|(){!]|\b(if|then|else|do|time|command) )\s*eval\s|` +
+	// beforeUnquotedWord matches the start of a script if the word that follows is certainly outside quotes, comments
+	// and here documents.
+	beforeUnquotedWord = regexp.MustCompile(`^([^'"\\\x60#<]|\\\n|'[^'\\]+'|"[^"\\\x60(]+")*[\s=(]$`)
+	plainWord          = regexp.MustCompile(`^[\pL\pN_.,:/=+@%-]*$`)
+	// reparsingScript matches a script that may pass a quoted word to another interpreter.
+	reparsingScript = regexp.MustCompile(`(^|[\n;&|(){!]|\b(if|then|else|do|time|command) )\s*eval\s|` +
 		`(^|[\s;&|(/])(ssh\s|su\s|` + interpreter + `\s)|\|\s*(\S*/)?` + shell + `(\s|$)`)
 )
 
@@ -28,12 +29,12 @@ var (
 // expand, and the script does not parse it again.
 func CheckScriptParams(argv []string, values map[string]string) error {
 	for i, arg := range argv {
-		for _, at := range scriptParam.FindAllStringSubmatchIndex(arg, -1) {
-			quote := arg[at[2]:at[3]]
-			name := arg[at[4]:at[5]]
+		for _, match := range scriptParam.FindAllStringSubmatchIndex(arg, -1) {
+			quote := arg[match[2]:match[3]]
+			name := arg[match[4]:match[5]]
 			value := values[name]
-			if quote != "" && quote == arg[at[6]:at[7]] && !reparses.MatchString(arg) {
-				if !strings.ContainsAny(value, quote+"$`\\") && beforeWord.MatchString(arg[:at[0]]) {
+			if quote != "" && quote == arg[match[6]:match[7]] && !reparsingScript.MatchString(arg) {
+				if !strings.ContainsAny(value, quote+"$`\\") && beforeUnquotedWord.MatchString(arg[:match[0]]) {
 					continue
 				}
 				value = strings.ReplaceAll(value, " ", "")

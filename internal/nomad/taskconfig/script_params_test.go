@@ -33,7 +33,7 @@ func TestCheckScriptParams(t *testing.T) {
 	} {
 		argv := strings.Split(DeferRunVariables(strings.ReplaceAll(c.argv, "{P}", "{GANGD_PARAM_p}"), nil), "|")
 		if err := CheckScriptParams(argv, map[string]string{"GANGD_PARAM_p": c.value}); (err == nil) != c.allowed {
-			t.Errorf("%s with %q: got %v", c.argv, c.value, err)
+			t.Errorf("%s with the param %q: wrong verdict: got error %v", c.argv, c.value, err)
 		}
 	}
 }

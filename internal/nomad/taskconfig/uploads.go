@@ -5,6 +5,7 @@ const (
 	AwaitUploads = "await_uploads"
 	// HoldJobPrefix, followed by a node ID, is the ID of the job that runs an AwaitUploads task on that node.
 	HoldJobPrefix = "gangd-hold."
-	// UploadingAttribute is true on a node with partial output or logs left to upload. Its prefix keeps it out of the computed class.
+	// UploadingAttribute is true on a node with partial output or logs left to upload. The prefix "unique." keeps it
+	// out of Nomad's computed node class.
 	UploadingAttribute = "unique.driver.gang.uploading"
 )

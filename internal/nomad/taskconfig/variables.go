@@ -29,19 +29,19 @@ var RunVariables = []string{
 }
 
 var (
-	reference = regexp.MustCompile(`\$+\{\w+\}`)
-	deferred  = regexp.MustCompile(`\$\{gangd\.\w+\}`)
+	referencePattern = regexp.MustCompile(`\$+\{\w+\}`)
+	deferredPattern  = regexp.MustCompile(`\$\{gangd\.\w+\}`)
 )
 
-// DeferRunVariables marks the run variables in text for ExpandRunVariables, except
-// those that defined has a value for.
+// DeferRunVariables rewrites the run variables in text to the form that ExpandRunVariables replaces. It skips the
+// variables that are keys of defined.
 func DeferRunVariables(text string, defined map[string]string) string {
-	return mark(text, "${gangd.", defined)
+	return markRunVariables(text, "${gangd.", defined)
 }
 
 // HasRunVariable reports whether a keeper would replace any part of text.
 func HasRunVariable(text string) bool {
-	return deferred.MatchString(DeferRunVariables(text, nil))
+	return deferredPattern.MatchString(DeferRunVariables(text, nil))
 }
 
 // quotedDollar expands to "$".
@@ -49,7 +49,7 @@ const quotedDollar = "${gangd.dollar}"
 
 // QuoteRunVariables escapes text, so that ExpandRunVariables returns it unchanged even if it contains ${gangd.NAME}.
 func QuoteRunVariables(text string) string {
-	return deferred.ReplaceAllStringFunc(text, func(match string) string {
+	return deferredPattern.ReplaceAllStringFunc(text, func(match string) string {
 		return quotedDollar + strings.TrimPrefix(match, "$")
 	})
 }
@@ -58,8 +58,10 @@ func isRunVariable(name string) bool {
 	return slices.Contains(RunVariables, name) || strings.HasPrefix(name, ParamPrefix) || strings.HasPrefix(name, gang.PortPrefix)
 }
 
-func mark(text, opening string, defined map[string]string) string {
-	return reference.ReplaceAllStringFunc(text, func(match string) string {
+// markRunVariables replaces the "${" of each run variable in text with opening. It skips escaped variables and the
+// keys of defined.
+func markRunVariables(text, opening string, defined map[string]string) string {
+	return referencePattern.ReplaceAllStringFunc(text, func(match string) string {
 		name := strings.Trim(match, "${}")
 		_, isDefined := defined[name]
 		if isDefined || !isRunVariable(name) || strings.HasPrefix(match, "$$") {
@@ -85,7 +87,7 @@ func DeferInBlock(block map[string]any, taskEnv map[string]string) {
 func deferIn(value any, taskEnv map[string]string) any {
 	switch v := value.(type) {
 	case string:
-		return mark(v, "$${gangd.", taskEnv)
+		return markRunVariables(v, "$${gangd.", taskEnv)
 	case []any:
 		for i := range v {
 			v[i] = deferIn(v[i], taskEnv)
@@ -102,7 +104,7 @@ func deferIn(value any, taskEnv map[string]string) any {
 // expanded again. It fails if a variable has no value, or if the values exceed maxExpansion.
 func ExpandRunVariables(text string, values map[string]string) (expanded string, err error) {
 	inserted := 0
-	expanded = deferred.ReplaceAllStringFunc(text, func(match string) string {
+	expanded = deferredPattern.ReplaceAllStringFunc(text, func(match string) string {
 		if match == quotedDollar {
 			return "$"
 		}
