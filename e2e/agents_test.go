@@ -21,10 +21,10 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// disturbances returns the parts that run gangs on four nodes in two leaves while agents, plugins, GPUs and nodes
-// fail and recover. Each part starts and ends with an idle cluster.
+// disturbanceSubtests returns the subtests that run gangs on four nodes in two leaves while agents, plugins, GPUs and
+// nodes fail and recover. Each subtest starts and ends with an idle cluster.
 func disturbances() []part {
-	var want referenceVideo // rendered by the first part that runs
+	var want referenceVideo // rendered by the first subtest that runs
 	against := func(name string, run func(*testCluster, *testing.T, referenceVideo)) part {
 		return part{name, 0, func(t *testing.T, c *testCluster) {
 			t.Cleanup(c.cancelAll)
@@ -38,9 +38,9 @@ func disturbances() []part {
 	return []part{
 		against("nomad lists the driver and the GPUs", (*testCluster).nomadListsDriverAndGPUs),
 		against("a gang outlives Nomad's agent and the driver plugin", (*testCluster).survivesAgentRestarts),
-		against("gangd comes back and goes on", (*testCluster).survivesGangdRestart),
+		against("gangd restarts and continues", (*testCluster).survivesGangdRestart),
 		against("GPUs break and recover", (*testCluster).gpuFaults),
-		against("a node dies and comes back", (*testCluster).survivesNodeDeath),
+		against("a node dies and restarts", (*testCluster).survivesNodeDeath),
 	}
 }
 
@@ -64,11 +64,11 @@ func (c *testCluster) renderReference() referenceVideo {
 	c.awaitIdle(time.Minute)
 	launch := time.Duration(s.Times.Started-s.Accepted) * time.Millisecond
 	f := referenceVideo{s.Artifact.SHA256, min(max(1, launch.Seconds()/1.5), 4)}
-	c.t.Logf("the undisturbed gang started within %s: films last %.1f times as long as planned", launch.Round(10*time.Millisecond), f.slowdown)
+	c.t.Logf("the undisturbed gang started within %s: steps last %.1f times as long as planned", launch.Round(10*time.Millisecond), f.slowdown)
 	return f
 }
 
-// gang returns a gang file that renders the video in 60 steps, whose duration is scaled by the slowdown.
+// gangFile returns a gang file that renders the video in 60 steps, whose duration is scaled by the slowdown.
 func (f referenceVideo) gang(name string, step time.Duration, params ...string) string {
 	return referenceGang(name, time.Duration(f.slowdown*float64(step)), params...)
 }
@@ -95,7 +95,7 @@ type disturbance struct {
 	disturb func(c *testCluster, node string)
 }
 
-// survivesAgentRestarts disturbs two gangs at a time, one in each leaf.
+// testSurvivesAgentRestarts restarts Nomad agents and driver plugins under two gangs at a time, one in each leaf.
 func (c *testCluster) survivesAgentRestarts(t *testing.T, want referenceVideo) {
 	stop := disturbance{"agent stopped and started", func(c *testCluster, node string) {
 		c.agent("stop", node)
@@ -108,7 +108,7 @@ func (c *testCluster) survivesAgentRestarts(t *testing.T, want referenceVideo) {
 	killDriver := disturbance{"driver plugin killed", (*testCluster).killDriver}
 	replaceDriver := disturbance{"driver plugin replaced", (*testCluster).replaceDriver}
 	for _, pair := range sample(1, [][]disturbance{{kill, replaceDriver}, {stop, killDriver}}) {
-		t.Run("while another is", func(t *testing.T) {
+		t.Run("two disturbances in parallel", func(t *testing.T) {
 			for _, d := range pair {
 				t.Run(d.name, func(t *testing.T) {
 					t.Parallel()
@@ -136,7 +136,7 @@ func (c *testCluster) requireSurvives(d disturbance, want referenceVideo) {
 	c.succeedsAs(id, 1, want)
 }
 
-// succeedsAs waits for a gang to succeed in the given attempt, with the reference video.
+// requireReferenceVideo waits for a gang to succeed, and checks that it produced the reference video in the given attempt.
 func (c *testCluster) succeedsAs(id gang.ID, attempt int, want referenceVideo) {
 	c.t.Helper()
 	if s := c.awaitState(id, 2*time.Minute, gang.Succeeded); s.Attempt != attempt || s.Artifact.SHA256 != want.sha256 {
@@ -149,7 +149,7 @@ func (c *testCluster) awaitProgress(id gang.ID) ganginfo.Status {
 	c.t.Helper()
 	c.awaitState(id, time.Minute, gang.Running)
 	var s ganginfo.Status
-	c.eventually(time.Minute, fmt.Sprintf("gang %s makes steps", id), func() string {
+	c.eventually(time.Minute, fmt.Sprintf("gang %s completes three steps", id), func() string {
 		s = c.status(id)
 		if s.State != gang.Running {
 			c.t.Fatalf("gang %s is %s at attempt %d: %s", id, s.State, s.Attempt, s.Why)
@@ -166,7 +166,7 @@ func (c *testCluster) awaitProgress(id gang.ID) ganginfo.Status {
 func (c *testCluster) requireSameRanks(s ganginfo.Status, ranks []process) {
 	c.t.Helper()
 	if was, is := pids(ranks), pids(c.ranks(s)); len(was) != s.GPUs || !slices.Equal(was, is) {
-		c.t.Errorf("the ranks of gang %s were processes %v and are %v", s.ID, was, is)
+		c.t.Errorf("the ranks of gang %s changed from processes %v to %v", s.ID, was, is)
 	}
 }
 
@@ -183,10 +183,10 @@ func (c *testCluster) notReadyReason(name string) string {
 	c.t.Helper()
 	n := c.nomadNode(name)
 	if driver := n.Drivers["gang"]; n.Status != nomadapi.NodeStatusReady || driver == nil || !driver.Healthy {
-		return fmt.Sprintf("Nomad calls it %s, its driver %+v", n.Status, driver)
+		return fmt.Sprintf("the node's status in Nomad is %s, and its driver is %+v", n.Status, driver)
 	}
 	if n := c.node(name); n.State != "ready" {
-		return fmt.Sprintf("gangd calls it %s: %s", n.State, n.Why)
+		return fmt.Sprintf("the node's state in gangd is %s: %s", n.State, n.Why)
 	}
 	return ""
 }
@@ -230,7 +230,7 @@ func (c *testCluster) requireLogsAndEvents(id gang.ID) {
 	}
 	member := s.Lanes[1]
 	now := s.Progress.Step
-	c.eventually(waitTimeout, fmt.Sprintf("the log has what each rank of member 1 says after step %d", now), func() string {
+	c.eventually(waitTimeout, fmt.Sprintf("the log has output from each rank of member 1 after step %d", now), func() string {
 		out, err := c.tryRun("nomad", "alloc", "logs", "-stderr", member.Allocation)
 		if err != nil {
 			return err.Error()
@@ -242,7 +242,7 @@ func (c *testCluster) requireLogsAndEvents(id gang.ID) {
 			}
 		}
 		if len(output) < len(member.GPUs) {
-			return fmt.Sprintf("of the ranks %v of %d; it reads\n%s", output, len(member.GPUs), out)
+			return fmt.Sprintf("found output from ranks %v, want %d ranks; the log is\n%s", output, len(member.GPUs), out)
 		}
 		return ""
 	})
@@ -284,7 +284,7 @@ func (c *testCluster) replaceDriver(node string) {
 	runs, err := os.ReadFile(fmt.Sprintf("/proc/%d/exe", c.awaitNewDriver(node, old).pid))
 	must(c.t, err)
 	if !bytes.Equal(runs, program) {
-		c.t.Error("the driver plugin that runs is not the new one")
+		c.t.Error("the running driver plugin is not the new binary")
 	}
 }
 
@@ -298,7 +298,7 @@ func (c *testCluster) awaitNewDriver(node string, old []process) (found process)
 				return ""
 			}
 		}
-		return fmt.Sprintf("the old ones were %v", pids(old))
+		return fmt.Sprintf("found only the old processes %v", pids(old))
 	})
 	return found
 }
@@ -320,16 +320,16 @@ func (c *testCluster) processesOf(node string) []process {
 	})
 }
 
-// survivesNodeDeath kills all processes on a node of a running gang. It restarts the node after Nomad has noticed the
-// failure, and with -everything also before.
+// testSurvivesNodeDeath kills all processes on a node of a running gang. It restarts the node after Nomad has noticed
+// the failure. With -everything, a second case restarts the node before that.
 func (c *testCluster) survivesNodeDeath(t *testing.T, want referenceVideo) {
 	for _, d := range sample(1, []struct {
 		name  string
-		until []string // the node's status in Nomad
+		until []string // the node is restarted once Nomad reports one of these statuses
 	}{
 		// Nomad reports disconnected while any lane on the node has the desired status run, even a finished one.
-		{"and is back after Nomad has noticed", []string{nomadapi.NodeStatusDown, nomadapi.NodeStatusDisconnected}},
-		{"and is back before Nomad has noticed", []string{nomadapi.NodeStatusReady}},
+		{"restart after Nomad has noticed", []string{nomadapi.NodeStatusDown, nomadapi.NodeStatusDisconnected}},
+		{"restart before Nomad has noticed", []string{nomadapi.NodeStatusReady}},
 	}) {
 		t.Run(d.name, func(t *testing.T) {
 			c := c.with(t)
@@ -344,7 +344,7 @@ func (c *testCluster) survivesNodeDeath(t *testing.T, want referenceVideo) {
 			c.eventually(waitTimeout, dead.NodeName+" is "+strings.Join(d.until, " or "), func() string {
 				c.requireNoStrayRank(dead)
 				if status := c.nomadNode(dead.NodeName).Status; !slices.Contains(d.until, status) {
-					return "Nomad calls it " + status
+					return "the node's status in Nomad is " + status
 				}
 				return c.stillDesired(dead)
 			})
@@ -360,7 +360,8 @@ func (c *testCluster) survivesNodeDeath(t *testing.T, want referenceVideo) {
 	}
 }
 
-// stillDesired describes an allocation of the lane that Nomad would keep running when its node returns.
+// describeDesiredAllocation describes an allocation of the lane that Nomad would keep running when its node returns.
+// It returns "" if there is none.
 func (c *testCluster) stillDesired(lane client.MemberStatus) string {
 	c.t.Helper()
 	allocations, _, err := c.nomad.Nodes().Allocations(lane.Node, nil)
@@ -377,7 +378,7 @@ func (c *testCluster) stillDesired(lane client.MemberStatus) string {
 func (c *testCluster) killNode(node string) {
 	c.t.Helper()
 	c.agent("kill", node)
-	c.eventually(waitTimeout, "all of "+node+" is dead", func() string {
+	c.eventually(waitTimeout, "all processes of "+node+" have exited", func() string {
 		left := c.processesOf(node)
 		for _, p := range left {
 			if err := syscall.Kill(p.pid, syscall.SIGKILL); !errors.Is(err, syscall.ESRCH) {
@@ -385,14 +386,14 @@ func (c *testCluster) killNode(node string) {
 			}
 		}
 		if len(left) > 0 {
-			return fmt.Sprintf("%d processes live", len(left))
+			return fmt.Sprintf("%d processes are still running", len(left))
 		}
 		return ""
 	})
 }
 
-// awaitRestartElsewhere waits for attempt 2, which must not use the dead node. The failures of its peers must trigger
-// the placement, long before lost_after. The benchmarks measure its start time.
+// awaitRestartElsewhere waits for attempt 2, which must not use the dead node. The attempt must be placed as soon as
+// the dead member's peers fail, long before lost_after. The benchmarks measure its start time.
 func (c *testCluster) awaitRestartElsewhere(id gang.ID, dead client.MemberStatus) ganginfo.Status {
 	c.t.Helper()
 	var s ganginfo.Status
@@ -430,7 +431,7 @@ func (c *testCluster) requireNoStrayRank(dead client.MemberStatus) {
 // stopped once its agent returns.
 func (c *testCluster) awaitNoAllocation(dead client.MemberStatus) {
 	c.t.Helper()
-	c.eventually(time.Minute, "no allocation of lane "+string(dead.Lane)+" lives", func() string {
+	c.eventually(time.Minute, "no allocation of lane "+string(dead.Lane)+" is running", func() string {
 		c.requireNoStrayRank(dead)
 		allocations, _, err := c.nomad.Nodes().Allocations(dead.Node, nil)
 		must(c.t, err)

@@ -30,9 +30,9 @@ func (c *testCluster) runWithToken(file string, args ...string) (string, error) 
 	return other.tryRun("gangd", args...)
 }
 
-// tokenAccess checks access control. Nodes with tokens run a tenant's gang to completion, another tenant gets "not
-// found" for it, and requests without a token are rejected. It counts all tokens, so it must run before the parts
-// that create more.
+// testTokenAccess checks access control. Nodes with tokens run a tenant's gang to completion, another tenant gets
+// "not found" for it, and requests without a token are rejected. It counts all tokens, so it must run before the
+// subtests that create more.
 func tokenAccess(t *testing.T, c *testCluster) {
 	for _, tenant := range []string{"acme", "other"} {
 		c.run("gangd", "token", "create", "-tenant", tenant, "-out", filepath.Join(c.dir, tenant))
@@ -46,14 +46,14 @@ func tokenAccess(t *testing.T, c *testCluster) {
 	c.requireNoLeakedSecrets("operator.token", "client-0/gangd.token", "client-1/gangd.token")
 	for _, verb := range []string{"status", "explain", "cancel", "hold"} {
 		if out, err := c.runWithToken("other", verb, string(id)); err == nil || !strings.Contains(out, gang.ErrNotFound.Error()) {
-			t.Errorf("another tenant: gangd %s: %v\n%s", verb, err, out)
+			t.Errorf("gangd %s as another tenant: got %v, want a not-found error\n%s", verb, err, out)
 		}
 	}
 	if _, err := c.clientAs("acme").Cluster(t.Context()); client.ErrorCode(err) != client.CodeForbidden {
-		t.Errorf("a tenant lists nodes: %v", err)
+		t.Errorf("listing nodes as a tenant: got %v, want forbidden", err)
 	}
 	if _, err := c.clientAs("client-0/gangd.token").Gangs(t.Context(), client.GangFilter{}); client.ErrorCode(err) != client.CodeForbidden {
-		t.Errorf("a node lists gangs: %v", err)
+		t.Errorf("listing gangs as a node: got %v, want forbidden", err)
 	}
 	consul, err := url.Parse(c.getenv("CONSUL_HTTP_ADDR"))
 	must(t, err)
@@ -61,7 +61,7 @@ func tokenAccess(t *testing.T, c *testCluster) {
 	must(t, err)
 	requireTokens(t, basePort)
 	if s := c.awaitState(id, waitTimeout, gang.Succeeded); s.Tenant != "acme" || s.Artifact == nil {
-		t.Errorf("it ends as %+v", s)
+		t.Errorf("the gang ended as %+v, want tenant acme and an artifact", s)
 	}
 	saved := filepath.Join(c.dir, "sea.mp4")
 	_, err = c.runWithToken("acme", "submit", "-o", saved, file)
@@ -70,7 +70,7 @@ func tokenAccess(t *testing.T, c *testCluster) {
 	var list client.Tokens
 	must(t, c.get("/v1/tokens", &list))
 	if all := len(c.nodes()) + 2; len(list.Tokens) != all {
-		t.Errorf("there are the tokens %+v, want %d", list.Tokens, all)
+		t.Errorf("got tokens %+v, want %d tokens", list.Tokens, all)
 	}
 	for _, token := range list.Tokens {
 		if token.Tenant == "acme" {
@@ -112,6 +112,6 @@ func (c *testCluster) requireNoLeakedSecrets(files ...string) {
 		}
 	}
 	if !strings.Contains(places[filepath.Join(c.dir, "gangd-0", "audit.jsonl")], `"tenant":"acme"`) {
-		c.t.Error("nothing is audited of what the tenant did")
+		c.t.Error("the audit log has no entry for tenant acme")
 	}
 }

@@ -18,7 +18,7 @@ const (
 	spotPool        = "spot"
 	onDemandPool    = "on-demand"
 	scalingBasePort = 21000
-	// scalingTimeout covers an order, a boot and a run on a loaded machine.
+	// scalingTimeout is long enough to order a node, boot it and run a gang on a loaded machine.
 	scalingTimeout = 4 * time.Minute
 )
 
@@ -27,7 +27,7 @@ func TestAutoscaling(t *testing.T) {
 	waitInQueue(t)
 	c := &scalingCluster{testCluster: start(t, options{base: scalingBasePort, agents: 2, vars: map[string]string{
 		"autoscaling": "true", "auth": "true", "lane_idle": "1h", "heartbeat_grace": "20s",
-		"boot_timeout": "30m", // no order becomes overdue, however slow the machine is
+		"boot_timeout": "30m", // no ordered node becomes overdue, however slow the machine is
 	}})}
 	c.agents = [2]string{c.addressOf(0), c.addressOf(1)}
 	t.Cleanup(c.logAutoscaler)
@@ -62,7 +62,7 @@ func TestAutoscaling(t *testing.T) {
 		t.Errorf("the resumed gang made video %s, want %s", got, want)
 	}
 
-	// The Autoscaler cannot withdraw the spot order. Its nodes arrive late, and must leave too.
+	// The Autoscaler cannot withdraw its order for spot nodes. They arrive late, and must be scaled in too.
 	c.stage("the fleet returns to zero")
 	c.control(spotPool, "stock", "4")
 	c.awaitEmptyFleet()
@@ -86,6 +86,7 @@ func (c *scalingCluster) stage(name string) {
 	c.t.Log(time.Now().Format(time.TimeOnly), name)
 }
 
+// setCloudControl writes a control file of a pool in the simulated cloud, such as its stock or boot_delay.
 func (c *scalingCluster) control(pool, name, value string) {
 	c.t.Helper()
 	must(c.t, os.WriteFile(filepath.Join(c.dir, "cloud", pool, name), []byte(value+"\n"), 0o644))
@@ -186,7 +187,7 @@ func (c *scalingCluster) failOver() {
 		c.env = append(c.env, "GANGD_ADDR="+c.gangd)
 	}
 	evaluations := func() int { return strings.Count(c.autoscalerLog(), "calculating scaling target") }
-	want := evaluations() + 4 // two for each pool, so that the first has taken effect
+	want := evaluations() + 4 // two evaluations for each pool, so that the first has taken effect
 	c.eventually(scalingTimeout, "the Autoscaler queries the new leader", func() string {
 		if missing := want - evaluations(); missing > 0 {
 			return fmt.Sprintf("%d evaluations are missing", missing)

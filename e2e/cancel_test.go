@@ -24,8 +24,8 @@ import (
 var raceCount = flag.Int("races", 16, "how many gangs TestLanes submits and cancels at random moments")
 
 const (
-	// racers is the number of concurrent cancel races. raceTimeout is how long each waits for its gang to reach the
-	// chosen moment.
+	// concurrentRaces is the number of concurrent cancel races. raceTimeout is how long each waits for its gang to
+	// reach the chosen moment.
 	racers      = 8
 	raceTimeout = 20 * time.Second
 	// cancelTimeout is how long the ranks of a cancelled gang may take to stop on a busy machine. On an idle one,
@@ -33,8 +33,8 @@ const (
 	cancelTimeout = 5 * time.Second
 )
 
-// cancellations cancels gangs on two nodes with warm lanes, in each phase of a run and at random moments. The gangs
-// must leave nothing behind.
+// testCancellations cancels gangs on two nodes with warm lanes, in each phase of a run and at random moments. The
+// gangs must leave nothing behind.
 func cancellations(t *testing.T, c *testCluster) {
 	c.template("slow", []string{"-load", "30s"})
 	seen := new(lanesSeen)
@@ -43,7 +43,7 @@ func cancellations(t *testing.T, c *testCluster) {
 		part string
 		gang string
 		is   func(*testCluster, ganginfo.Status) bool
-		// killed is true if the ranks cannot acknowledge a cancel.
+		// killed is true if the ranks cannot acknowledge a cancel, and must be killed.
 		killed bool
 	}{
 		{"load", withTemplate("slow", gangFile("load", shape(8, 8), brief)), (*testCluster).allRanksStarted, true},
@@ -58,7 +58,7 @@ func cancellations(t *testing.T, c *testCluster) {
 		c.with(t).doctorFindsNoOrphans(func() { c.with(t).cancelRaces(seen) })
 	})
 	c.awaitNoLeftovers(before, seen, laneIdle+waitTimeout)
-	t.Run("the doctor finds nothing, and mends what somebody left", func(t *testing.T) { c.with(t).checkDoctorRepairs() })
+	t.Run("doctor repairs a stray job", func(t *testing.T) { c.with(t).checkDoctorRepairs() })
 }
 
 func (c *testCluster) allRanksStarted(s ganginfo.Status) bool { return len(c.ranks(s)) == s.GPUs }
@@ -83,7 +83,7 @@ func inStage(stages ...string) func(*testCluster, ganginfo.Status) bool {
 func (c *testCluster) cancelInPhase(file string, is func(*testCluster, ganginfo.Status) bool, killed bool) {
 	id := c.submit(file)
 	var s ganginfo.Status
-	c.eventually(waitTimeout, "it is there", func() string {
+	c.eventually(waitTimeout, "the gang reaches the phase", func() string {
 		s = c.status(id)
 		if is(c, s) {
 			return ""
@@ -98,18 +98,18 @@ func (c *testCluster) cancelInPhase(file string, is func(*testCluster, ganginfo.
 	ordered := time.Now()
 	must(c.t, a.err)
 	if a.status != http.StatusAccepted || len(ranks) != s.GPUs {
-		c.t.Fatalf("with %d ranks the cancel is answered with %d: %s", len(ranks), a.status, a.body)
+		c.t.Fatalf("got %d ranks and cancel status %d, want all ranks and 202: %s", len(ranks), a.status, a.body)
 	}
 	s = c.awaitState(id, cancelTimeout, gang.Cancelled)
 	left := living(ranks)
 	state := s.Lanes[0].LaneState
-	c.t.Logf("it was cancelled %s after the answer; its lane is %s", time.Since(ordered).Round(time.Millisecond), state)
+	c.t.Logf("the gang was cancelled %s after the response; its lane is %s", time.Since(ordered).Round(time.Millisecond), state)
 	if warm := !killed && state == string(gang.LaneIdle); warm && len(left) != len(ranks) || !warm && len(left) > 0 {
-		c.t.Errorf("its lane is %s, and %v of its %d ranks live", state, pidsOf(left), len(ranks))
+		c.t.Errorf("the lane is %s, and %v of its %d ranks are running; want all in a warm lane, and none otherwise", state, pidsOf(left), len(ranks))
 	}
 }
 
-// living returns the processes that are still running or not yet reaped.
+// livingProcesses returns the processes that are still running or not yet reaped.
 func living(ps []process) []process {
 	return slices.DeleteFunc(slices.Clone(ps), func(p process) bool { return errors.Is(syscall.Kill(p.pid, 0), syscall.ESRCH) })
 }
@@ -126,7 +126,7 @@ func (c *testCluster) cancelAndVerify(id gang.ID) gang.State {
 	deadline := time.Now().Add(waitTimeout)
 	for s = c.status(id); !s.State.Terminal(); s = c.status(id) {
 		if time.Now().After(deadline) {
-			c.t.Errorf("%s is %s %s after it was cancelled (answer %d): %s%s", id, s.State, waitTimeout, a.status, s.Why, s.Reason)
+			c.t.Errorf("%s is %s %s after it was cancelled (HTTP status %d): %s%s", id, s.State, waitTimeout, a.status, s.Why, s.Reason)
 			return s.State
 		}
 		time.Sleep(20 * time.Millisecond)
@@ -137,7 +137,7 @@ func (c *testCluster) cancelAndVerify(id gang.ID) gang.State {
 		wanted = gang.Succeeded
 	}
 	if s.State != wanted || published != (wanted == gang.Succeeded) {
-		c.t.Errorf("the cancel of %s was answered with %d; it is %s, published %t: %s", id, a.status, s.State, published, s.Why)
+		c.t.Errorf("the cancel of %s returned %d, which disagrees with the state %s or with published = %t: %s", id, a.status, s.State, published, s.Why)
 	}
 	if s.State == gang.Cancelled && len(s.Members) > 0 {
 		// Ignore lanes that outlived the gang. Other gangs may be using or closing them by now.
@@ -147,7 +147,7 @@ func (c *testCluster) cancelAndVerify(id gang.ID) gang.State {
 			})
 		})
 		if left := c.ranks(s); len(left) > 0 {
-			c.t.Errorf("%s is cancelled, and its ranks %v live", id, pidsOf(left))
+			c.t.Errorf("%s is cancelled, but its ranks %v are still running", id, pidsOf(left))
 		}
 	}
 	return s.State
@@ -177,7 +177,7 @@ func (c *testCluster) cancelRaces(seen *lanesSeen) {
 	}
 }
 
-// moments lists the points in a gang's life after which a race cancels it.
+// cancelMoments lists the points in a gang's life after which a race cancels it.
 var moments = []struct {
 	name    string
 	reached func(ganginfo.Status) bool
@@ -202,7 +202,7 @@ func (c *testCluster) cancelRace(random *rand.Rand) string {
 	pause := time.Duration(random.Float64() * random.Float64() * float64(time.Second))
 	a := c.post("/v1/gangs", file)
 	if a.err != nil || a.status != http.StatusCreated {
-		c.t.Errorf("submit: %d, %s, %v", a.status, a.body, a.err)
+		c.t.Errorf("submit returned %d, %s, %v; want 201", a.status, a.body, a.err)
 		return ""
 	}
 	id := c.acceptedID(a)

@@ -28,7 +28,7 @@ import (
 var (
 	chaosFor     = flag.Duration("chaos", 0, "how long TestChaos injects faults under load; 0 injects each fault once")
 	chaosEvery   = flag.Duration("chaos-every", 4*time.Second, "the time between two faults")
-	chaosServers = flag.Int("chaos-servers", 3, "the Nomad servers of that cluster: 1 or 3")
+	chaosServers = flag.Int("chaos-servers", 3, "the number of Nomad servers in TestChaos: 1 or 3")
 )
 
 const (
@@ -49,13 +49,14 @@ type chaos struct {
 
 	duration time.Duration
 	servers  int // the number of Nomad servers
-	// faults lists all faults, and next those remaining in this round. Each occurs once before any repeats.
+	// faults lists all faults, and remainingFaults those that have yet to occur in this round. Each fault occurs once
+	// before any repeats.
 	faults, next []chaosFault
 
 	live, acknowledged, unanswered, ended atomic.Int64
 	all                                   sync.WaitGroup
 	mu                                    sync.Mutex
-	attempts                              map[int]int // the number of gangs, by their number of attempts
+	attempts                              map[int]int // maps a number of attempts to the number of gangs that needed that many
 	failures                              int         // attempts that were lost to a fault
 }
 
@@ -67,12 +68,12 @@ func newChaos(c *testCluster, proxies []*linkProxy) *chaos {
 	x := &chaos{testCluster: c, proxies: proxies, random: rand.New(rand.NewPCG(soak.Seed(c.t), 0)), attempts: make(map[int]int)}
 	x.duration = *chaosFor
 	x.servers = *chaosServers
-	x.faults = append(slices.Clone(chaosFaults), chaosFault{"a spot node was to be taken away", spotNotice})
+	x.faults = append(slices.Clone(chaosFaults), chaosFault{"a spot node got a termination notice", spotNotice})
 	x.renderWorkloads()
 	return x
 }
 
-// gangsSurviveChaos submits gangs continuously while, every few seconds, a component of the cluster is killed,
+// testGangsSurviveChaos submits gangs continuously while, every few seconds, a component of the cluster is killed,
 // paused, restarted or partitioned. Each accepted gang must succeed exactly once, with the same video as an
 // undisturbed run, and leave nothing behind.
 func gangsSurviveChaos(t *testing.T, c *testCluster, proxies []*linkProxy) {
@@ -103,18 +104,18 @@ func (x *chaos) underLoad(do func()) {
 	x.t.Helper()
 	began := time.Now()
 	stop := make(chan struct{})
-	random := rand.New(rand.NewPCG(x.random.Uint64(), 1)) // x.random belongs to this goroutine
+	random := rand.New(rand.NewPCG(x.random.Uint64(), 1)) // the submitter needs its own source, because a rand.Rand is not safe for concurrent use
 	x.all.Go(func() { x.submitUntil(stop, random) })
 	x.all.Go(func() { x.collectGarbageUntil(stop) })
 	func() {
-		defer x.all.Wait() // also after a fatal error, because they report to the test
+		defer x.all.Wait() // also after a fatal error, because the goroutines report to the test
 		defer close(stop)
 		do()
 	}()
 	lasted := time.Since(began)
-	x.t.Logf("%d gangs were accepted and %d ended in %s, %.2f a second; %d submissions had no good answer", x.acknowledged.Load(), x.ended.Load(),
+	x.t.Logf("%d gangs were accepted and %d ended in %s, %.2f a second; %d submissions failed or were not acknowledged", x.acknowledged.Load(), x.ended.Load(),
 		lasted.Round(time.Second), float64(x.ended.Load())/lasted.Seconds(), x.unanswered.Load())
-	x.t.Logf("attempts that gangs took, and how many took them: %v; %d attempts were lost to a fault", x.attempts, x.failures)
+	x.t.Logf("gangs by number of attempts: %v; %d attempts were lost to a fault", x.attempts, x.failures)
 }
 
 // renderWorkloads renders each workload once. One frame per rank needs little CPU, which suits a test of many gangs'
@@ -129,7 +130,7 @@ func (x *chaos) renderWorkloads() {
 	}
 }
 
-// submitUntil submits gangs at a steady rate to random agents until over is closed, and follows each to its end.
+// submitUntil submits gangs at a steady rate to random agents until stop is closed, and follows each to its end.
 func (x *chaos) submitUntil(stop <-chan struct{}, random *rand.Rand) {
 	pace := time.NewTicker(submitEvery)
 	defer pace.Stop()
@@ -176,13 +177,13 @@ func (x *chaos) submitAndVerify(f chaosWorkload, agent int) {
 	}
 	var out client.Gangs
 	if err := json.Unmarshal(body, &out); err != nil || code != http.StatusCreated || len(out.Gangs) != 1 {
-		x.t.Errorf("the submission was answered with %d: %s", code, body)
+		x.t.Errorf("the submission returned %d, want 201 and one gang: %s", code, body)
 		return
 	}
 	x.acknowledged.Add(1)
 	s := x.follow(gang.ID(out.Gangs[0].ID), agent)
 	if s.State != gang.Succeeded || s.Artifact == nil || s.Artifact.SHA256 != f.sha256 {
-		x.t.Errorf("%s is %s at attempt %d, with %+v; undisturbed it makes %s: %s%s", gang.ID(out.Gangs[0].ID), s.State, s.Attempt, s.Artifact, f.sha256, s.Why, s.Reason)
+		x.t.Errorf("%s is %s at attempt %d, with %+v; want success with the video %s: %s%s", gang.ID(out.Gangs[0].ID), s.State, s.Attempt, s.Artifact, f.sha256, s.Why, s.Reason)
 		return
 	}
 	x.ended.Add(1)
@@ -201,7 +202,7 @@ func (x *chaos) follow(id gang.ID, agent int) (s ganginfo.Status) {
 			continue
 		}
 		if code != http.StatusOK {
-			x.t.Errorf("%s was accepted, and gangd-%d answers with %d: %s", id, agent, code, body)
+			x.t.Errorf("%s was accepted, but gangd-%d returns status %d: %s", id, agent, code, body)
 			return s
 		}
 		s = ganginfo.Status{}
@@ -239,20 +240,20 @@ type chaosFault struct {
 }
 
 var chaosFaults = []chaosFault{
-	{"an agent of gangd was killed", kills("gangd", chaosAgents)},
-	{"an agent of gangd was stopped for a while", freezes("gangd", chaosAgents)},
-	{"an agent of gangd was started anew", func(x *chaos) func() {
+	{"a gangd agent was killed", kills("gangd", chaosAgents)},
+	{"a gangd agent was frozen", freezes("gangd", chaosAgents)},
+	{"a gangd agent was restarted", func(x *chaos) func() {
 		name := fmt.Sprint("gangd-", x.random.IntN(chaosAgents))
 		x.agent("stop", name)
 		return func() { x.agent("start", name) }
 	}},
-	{"an agent of gangd was cut off from all nodes", func(x *chaos) func() {
+	{"a gangd agent was cut off from all nodes", func(x *chaos) func() {
 		w := x.proxies[x.random.IntN(chaosAgents)]
 		w.cut()
 		return w.heal
 	}},
 	{"a Nomad server was killed", func(x *chaos) func() { return kills("server", x.servers)(x) }},
-	{"a Nomad server was stopped for a while", func(x *chaos) func() { return freezes("server", x.servers)(x) }},
+	{"a Nomad server was frozen", func(x *chaos) func() { return freezes("server", x.servers)(x) }},
 	{"a Nomad client was killed", kills("client", chaosClients)},
 	{"Consul was killed", func(x *chaos) func() {
 		x.agent("kill", "consul")
@@ -273,12 +274,12 @@ var chaosFaults = []chaosFault{
 	}},
 }
 
-// runningGang waits for a gang to run, so that a fault has a victim.
+// awaitRunningGang waits for a gang to run, so that a fault has a victim.
 func (x *chaos) runningGang() (s ganginfo.Status) {
 	x.eventually(2*waitTimeout, "a gang runs", func() string {
 		var running struct{ Gangs []ganginfo.Status }
 		if err := x.get("/v1/gangs?state=running", &running); len(running.Gangs) == 0 {
-			return fmt.Sprint("none does: ", err)
+			return fmt.Sprint("no gang is running: ", err)
 		}
 		s = x.status(running.Gangs[0].ID)
 		return missingUnless(s.State == gang.Running, "%s is already %s", s.ID, s.State)
@@ -293,7 +294,7 @@ func (x *chaos) keepersOf(s ganginfo.Status) []process {
 	})
 }
 
-// spotNotice sends a termination notice to a spot node, which then keeps running.
+// injectSpotNotice sends a termination notice to a spot node, which then keeps running.
 func spotNotice(x *chaos) func() {
 	notice := filepath.Join(x.dir, fmt.Sprint("client-", x.random.IntN(chaosClients)), "spot")
 	must(x.t, os.WriteFile(notice, []byte("30s the price rose\n"), 0o644))
@@ -321,7 +322,7 @@ func freezes(kind string, of int) func(*chaos) func() {
 func (x *chaos) killOne(ps []process) func() {
 	// Draw a number even if there are no processes, so that the seed alone determines the later faults.
 	if n := x.random.Int(); len(ps) > 0 {
-		_ = syscall.Kill(ps[n%len(ps)].pid, syscall.SIGKILL) // it may have ended by itself
+		_ = syscall.Kill(ps[n%len(ps)].pid, syscall.SIGKILL) // the process may have exited already
 	}
 	return func() {}
 }
@@ -350,7 +351,7 @@ func (x *chaos) disturbFor(d time.Duration) map[string]int {
 // requireChargedOnce checks that the accounts hold exactly what the gangs were charged, including archived gangs.
 func (x *chaos) requireChargedOnce() {
 	x.t.Helper()
-	charged := make(map[string]int64) // by gang
+	charged := make(map[string]int64) // GPU milliseconds, keyed by gang ID
 	pairs, _, err := x.consul().KV().List("gangd/gangs/", nil)
 	must(x.t, err)
 	for _, p := range pairs {
@@ -374,7 +375,7 @@ func (x *chaos) requireChargedOnce() {
 		accounts += gpuMillis(x.t, p.Value)
 	}
 	if gangs != accounts || gangs == 0 {
-		x.t.Errorf("%d gangs were charged %d GPU-ms, the accounts have %d", len(charged), gangs, accounts)
+		x.t.Errorf("%d gangs were charged %d GPU-ms, but the accounts hold %d; want equal, nonzero totals", len(charged), gangs, accounts)
 	}
 	x.usageMatchesLedger()
 	x.t.Logf("%d gangs, %d of them in the archive, were charged %.0f GPU-s", len(charged), len(archived), float64(accounts)/1000)

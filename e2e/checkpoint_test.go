@@ -15,8 +15,8 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// checkpoints disturbs running gangs of 16 GPUs on three nodes. Each must resume from a checkpoint, and produce the
-// same video as an undisturbed run.
+// testCheckpoints disturbs running gangs of 16 GPUs on three nodes. Each must resume from a checkpoint, and produce
+// the same video as an undisturbed run.
 func checkpoints(t *testing.T, c *testCluster) {
 	want := c.awaitState(c.submit(savingGang("undisturbed", 0)), time.Minute, gang.Succeeded).Artifact.SHA256
 	for _, s := range []struct {
@@ -27,9 +27,9 @@ func checkpoints(t *testing.T, c *testCluster) {
 		steps int
 	}{
 		{"a rank is killed", (*testCluster).killOneRank, "", 8},
-		{"a more urgent gang comes", (*testCluster).preemptGang, "preempted", 0},
+		{"a higher tier preempts", (*testCluster).preemptGang, "preempted", 0},
 		{"a node is drained through Nomad", (*testCluster).drainGangNode, "drained", 0},
-		{"a spot node is taken away", (*testCluster).sendSpotNotice, "spot", 0},
+		{"a spot node is reclaimed", (*testCluster).sendSpotNotice, "spot", 0},
 	} {
 		t.Run(s.name, func(t *testing.T) {
 			c := c.with(t)
@@ -50,7 +50,7 @@ func checkpoints(t *testing.T, c *testCluster) {
 			a := c.status(id).Attempts[0]
 			t.Logf("the first attempt ended by %q, %s, after step %d was saved; %.1f GPU-s were lost: %s", a.Cause, a.Mode, a.SavedStep, float64(a.LostGPUMillis)/1000, a.Why)
 			if a.Cause != s.cause || a.SavedStep == 0 {
-				t.Errorf("it is kept as %+v", a)
+				t.Errorf("the first attempt is recorded as %+v, want the disturbance as its cause and a saved step", a)
 			}
 			c.awaitIdle(waitTimeout)
 			c.deletesCheckpoints()
@@ -68,7 +68,7 @@ func savingGang(name string, step time.Duration, params ...string) string {
 func (c *testCluster) awaitFirstCheckpoint(id gang.ID) ganginfo.Status {
 	c.t.Helper()
 	var s ganginfo.Status
-	c.eventually(waitTimeout, "it has saved its state", func() string {
+	c.eventually(waitTimeout, "the gang has a checkpoint", func() string {
 		s = c.status(id)
 		if s.State == gang.Running && len(s.Saved) > 0 {
 			return ""
@@ -87,7 +87,7 @@ func (c *testCluster) preemptGang(s ganginfo.Status) {
 	requested := time.Now()
 	id := c.submit(gangFile("urgent", shape(16, 8, `tier = "interactive"`, "checkpoint {}"), brief))
 	c.awaitState(id, waitTimeout, gang.Running, gang.Finishing, gang.Succeeded)
-	c.t.Logf("the urgent gang ran %s after it was asked for", time.Since(requested).Round(time.Millisecond))
+	c.t.Logf("the urgent gang ran %s after its submission", time.Since(requested).Round(time.Millisecond))
 }
 
 func (c *testCluster) drainGangNode(s ganginfo.Status) {
@@ -104,18 +104,18 @@ func (c *testCluster) sendSpotNotice(s ganginfo.Status) {
 	notice := filepath.Join(c.dir, node, "spot")
 	must(c.t, os.WriteFile(notice, []byte(within.String()+" the price rose\n"), 0o644))
 	c.t.Cleanup(func() { must(c.t, os.Remove(notice)) })
-	c.eventually(within, "nothing is left there", func() string {
+	c.eventually(within, "the spot node is leaving and unused", func() string {
 		for _, n := range c.nodes() {
 			inUse := slices.ContainsFunc(n.GPUs, func(g client.GPUStatus) bool { return g.Lane != "" })
 			if n.Name == node && (n.State != client.NodeLeaving || inUse) {
-				return fmt.Sprintf("it is %s (%s), in use: %t", n.State, n.Why, inUse)
+				return fmt.Sprintf("the node is %s (%s), in use: %t", n.State, n.Why, inUse)
 			}
 		}
 		return ""
 	})
 }
 
-// deletesCheckpoints deletes the ended gangs that have checkpoints, and expects nothing of those to remain.
+// deleteCheckpoints deletes the ended gangs that have checkpoints, and waits until their checkpoints are gone.
 func (c *testCluster) deletesCheckpoints() {
 	c.t.Helper()
 	c.eventually(waitTimeout, "checkpoints are removed", func() string {

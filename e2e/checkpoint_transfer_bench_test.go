@@ -53,7 +53,7 @@ func BenchmarkCheckpointTransfer(b *testing.B) {
 		mib := float64(uploaded.Load()) / (1 << 20)
 		b.ReportMetric(mib, "uploaded-MiB")
 		if mib < 256 || mib >= 300 {
-			b.Errorf("a save of 256 MiB beside ten others uploaded %.1f MiB", mib)
+			b.Errorf("a save of 256 MiB beside ten others uploaded %.1f MiB, want 256 to 300", mib)
 		}
 	})
 }

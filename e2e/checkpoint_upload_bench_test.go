@@ -35,7 +35,7 @@ func BenchmarkCheckpointUpload(b *testing.B) {
 	began := sync.OnceValue(time.Now)
 	server.Plan(http.MethodGet, slices.Repeat([]blobtest.Fault{func(server http.Handler, w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Query().Get("prefix"), "/files/") {
-			began() // the keeper lists the pool once the save has settled, before it hashes the files
+			began() // the keeper lists the stored files once the save has settled, before it hashes the new ones
 		}
 		server.ServeHTTP(w, r)
 	}}, 100_000)...)

@@ -27,9 +27,9 @@ import (
 
 var everything = flag.Bool("everything", false, "add the long and the exhaustive cases, as make soak does")
 
-// options configures a test's cluster.
+// clusterOptions configures a test's cluster.
 type options struct {
-	// base is the first of the cluster's 200 ports. Concurrent clusters need separate ranges.
+	// basePort is the first of the cluster's 200 ports. Concurrent clusters need separate ranges.
 	base    int
 	clients int
 	agents  int // gangd agents; 0 means 1
@@ -41,9 +41,9 @@ type options struct {
 // testCluster is a dev cluster that a test started.
 type testCluster struct {
 	t      testing.TB
-	root   string // the repository
+	root   string // the repository's root
 	dir    string // data_dir of terraform/dev
-	gangd  string // HTTP address
+	gangd  string // the HTTP address of the agent that receives the test's requests
 	nomad  *nomadapi.Client
 	env    []string
 	client http.Client
@@ -54,8 +54,8 @@ type testCluster struct {
 	closesIdleLanes bool
 }
 
-// start applies terraform/dev and registers the reference template. The cluster is destroyed when the test ends, and
-// must leave nothing behind.
+// startCluster applies terraform/dev and registers the reference template. The cluster is destroyed when the test
+// ends, and must leave nothing behind.
 func start(t testing.TB, o options) *testCluster {
 	t.Helper()
 	root, err := filepath.Abs("..")
@@ -85,7 +85,7 @@ func start(t testing.TB, o options) *testCluster {
 		args = append(args, "-var", name+"="+value)
 	}
 	if vars["production"] == "true" {
-		must(t, os.Chmod(dir, 0o711)) // for gangd's user
+		must(t, os.Chmod(dir, 0o711)) // so that gangd's user can enter it
 	}
 	terraform := func(verb string, args ...string) error {
 		cmd := exec.Command(filepath.Join(root, ".bin/terraform"), append([]string{"-chdir=" + filepath.Join(root, "terraform/dev"), verb}, args...)...)
@@ -134,13 +134,13 @@ func (c *testCluster) requireServing() {
 	c.t.Helper()
 	for _, n := range c.nodes() {
 		if n.State != client.NodeReady && n.State != client.NodeSilent { // a busy machine delays heartbeats
-			c.t.Errorf("the cluster is up, and gangd says that %s is %s: %s", n.Name, n.State, n.Why)
+			c.t.Errorf("after the start, node %s is %s, want ready: %s", n.Name, n.State, n.Why)
 		}
 	}
 	var ready struct{ Leader string }
 	must(c.t, c.get("/readyz", &ready))
 	if ready.Leader == "" {
-		c.t.Error("the cluster is up, and gangd names no leader")
+		c.t.Error("after the start, /readyz names no leader")
 	}
 }
 
@@ -213,7 +213,7 @@ func (c *testCluster) run(command string, args ...string) string {
 	return out
 }
 
-// agent runs terraform/dev/agent.sh VERB for one agent: stop, kill, start, pid.
+// controlAgent runs terraform/dev/agent.sh for one gangd, Nomad or Consul agent. verb is stop, kill, start or pid.
 func (c *testCluster) agent(verb, name string) string {
 	c.t.Helper()
 	out, err := exec.Command(filepath.Join(c.root, "terraform/dev/agent.sh"), verb, c.dir, name).CombinedOutput()
@@ -230,7 +230,7 @@ func (c *testCluster) addressOf(agent int) string {
 	return c.gangd[:port] + strconv.Itoa(first+2*agent)
 }
 
-// bearer sends a token with each request.
+// bearerTransport is an http.RoundTripper that sends a token with each request.
 type bearer string
 
 func (b bearer) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -239,7 +239,7 @@ func (b bearer) RoundTrip(r *http.Request) (*http.Response, error) {
 	return http.DefaultTransport.RoundTrip(r)
 }
 
-// fault injects a GPU fault by appending a line to the fault file of a simulated node.
+// appendGPUFault injects a GPU fault by appending a line to the fault file of a simulated node.
 func (c *testCluster) fault(node, line string) {
 	c.t.Helper()
 	f, err := os.OpenFile(filepath.Join(c.dir, node, "faults"), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
@@ -270,11 +270,11 @@ func (c *testCluster) get(path string, into any) error {
 
 var errUnavailable = errors.New("503 Service Unavailable")
 
-// getFromLeader retries during an election, as clients do. Consul shares its disk with
-// the nodes, whose writes can stall it for long enough to depose the leader.
+// getFromLeader is like get, but retries during an election, as clients do. Any test can see an election: Consul
+// shares its disk with the nodes, whose writes can stall it for long enough to depose the leader.
 func (c *testCluster) getFromLeader(path string, into any) {
 	c.t.Helper()
-	c.eventually(waitTimeout, "a leader answers", func() string {
+	c.eventually(waitTimeout, "a leader responds", func() string {
 		err := c.get(path, into)
 		if errors.Is(err, errUnavailable) {
 			return err.Error()
@@ -339,7 +339,7 @@ func (c *testCluster) eventually(within time.Duration, what string, done func() 
 			return
 		}
 		if time.Since(began) > within {
-			c.t.Fatalf("%s: not within %s: %s", what, within, missing)
+			c.t.Fatalf("waiting for %q timed out after %s: %s", what, within, missing)
 		}
 		time.Sleep(min(20*time.Millisecond+time.Since(began)/25+3*time.Since(asked), 300*time.Millisecond))
 	}
@@ -374,13 +374,13 @@ func (c *testCluster) awaitIdle(within time.Duration) {
 		if jobs := c.laneJobs(); len(jobs) > 0 {
 			for _, job := range jobs {
 				if c.closesIdleLanes && strings.Contains(job, "/dispatch-") {
-					_, _, _ = c.nomad.Jobs().Deregister(job, false, nil) // repeated until it is gone
+					_, _, _ = c.nomad.Jobs().Deregister(job, false, nil) // the next poll retries after an error
 				}
 			}
 			return fmt.Sprintf("jobs are left in Nomad: %v", jobs)
 		}
 		if ranks := c.allRanks(); len(ranks) > 0 {
-			return fmt.Sprintf("%d runners live", len(ranks))
+			return fmt.Sprintf("%d runners are still running", len(ranks))
 		}
 		return ""
 	})

@@ -26,14 +26,14 @@ type consoleTest struct {
 	*testCluster
 	tab    context.Context
 	faults *uitest.PageErrors
-	// Tenant studio owns all but the queued gang, which belongs to tenant research.
+	// Tenant studio owns all of these gangs except the queued one, which belongs to tenant research.
 	succeeded, failed, running, queued gang.ID
 }
 
-// console uses the operator console in Chromium, with two nodes and with tokens.
+// testConsole uses the operator console in Chromium, with two nodes and with tokens.
 func console(t *testing.T, cluster *testCluster) {
 	c := &consoleTest{testCluster: cluster}
-	t.Cleanup(func() { c.awaitIdle(waitTimeout) }) // after its gangs are cancelled
+	t.Cleanup(func() { c.awaitIdle(waitTimeout) }) // runs after the cleanups that cancel the gangs
 	c.submitGangs()
 	tab, closeBrowser := uitest.Browser(t.Context())
 	defer closeBrowser()
@@ -67,7 +67,7 @@ func (c *consoleTest) submitGangs() {
 
 func (c *consoleTest) submitFor(tenant, name, attributes, params string) gang.ID {
 	id := c.submit(gangFile(name, fmt.Sprintf("tenant = %q\n%s", tenant, attributes), params))
-	c.t.Cleanup(func() { _, _ = c.tryRun("gangd", "cancel", string(id)) }) // it may have ended
+	c.t.Cleanup(func() { _, _ = c.tryRun("gangd", "cancel", string(id)) }) // the gang may have ended
 	return id
 }
 
@@ -141,7 +141,7 @@ func (c *consoleTest) quarantineGPU() {
 	c.do("nodes", uitest.Click("nav", "Nodes"), uitest.Shows("h1", "Nodes"))
 	c.do("node", uitest.Click("table", node.Name), uitest.Click(row, "Quarantine"), uitest.Type("dialog input", markup), uitest.Confirm(), uitest.Shows(row, markup))
 	if gpu := c.nodes()[0].GPUs[7]; gpu.Healthy || !strings.Contains(gpu.Reason, markup) {
-		c.t.Errorf("the quarantined GPU is %+v", gpu)
+		c.t.Errorf("the quarantined GPU is %+v, want it unhealthy with the entered reason", gpu)
 	}
 	c.run("gangd", "quarantine", "-start", node.GPUs[6].UUID, "-reason", "fan noise")
 	c.do("health", uitest.Shows(tableRow(node.GPUs[6].UUID), "fan noise"), uitest.On(uitest.Night), c.open("?color=health"), uitest.Shows(".legend", "quarantined 2"))
@@ -158,7 +158,7 @@ func (c *consoleTest) scheduleMaintenance() {
 	c.do("maintenance", uitest.Type(nodes, "client-1"), uitest.Confirm(), uitest.Shows(row, "client-1"))
 	planned, err := c.clientAs("operator.token").Maintenance(c.t.Context())
 	if w := planned.Windows; err != nil || len(w) != 1 || !slices.Equal(w[0].NodeNames, []string{"client-1"}) {
-		c.t.Errorf("windows: %+v, %v", w, err)
+		c.t.Errorf("got maintenance windows %+v and error %v, want one window for client-1", w, err)
 	}
 	c.do("deleted", uitest.Click(row, "Delete"), uitest.Confirm(), uitest.Absent(row))
 }

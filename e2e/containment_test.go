@@ -52,7 +52,7 @@ func TestContainment(t *testing.T) {
 	run("diverging programs", containment.divergingPrograms)
 }
 
-// script submits a shell command of a tenant, on one GPU.
+// submitScript submits a shell command of a tenant, on one GPU.
 func (c containment) script(tenant, command string, attributes ...string) gang.ID {
 	c.t.Helper()
 	common := fmt.Sprintf("tenant = %q\ngpus = 1\nargs = [\"-c\", %q]\n", tenant, command)
@@ -64,7 +64,7 @@ func (c containment) runningScript(tenant, command string, attributes ...string)
 	return c.awaitState(c.script(tenant, command, attributes...), waitTimeout, gang.Running)
 }
 
-// otherTenantRuns requires that another tenant's gang is placed as soon as it is submitted, and succeeds.
+// requireOtherTenantRuns requires that another tenant's gang is placed as soon as it is submitted, and succeeds.
 func (c containment) otherTenantRuns(gpus int) {
 	c.t.Helper()
 	file := scriptGang("bystander", "custom", fmt.Sprintf("tenant = \"bystander\"\ngpus = %d\ngpus_per_node = %[1]d", gpus))
@@ -84,7 +84,7 @@ func (c containment) requireState(id gang.ID, want gang.State) {
 	}
 }
 
-// slowCancel cancels a job that handles SIGTERM for as long as the test wants.
+// testSlowCancel cancels a job whose SIGTERM handler runs until the test lets it end.
 func (c containment) slowCancel() {
 	done := filepath.Join(c.mount.export, "cleaned-up")
 	script := fmt.Sprintf("trap 'until [ -e %s ]; do sleep 0.1; done; exit' TERM; echo ready; while :; do sleep 1 & wait; done", done)
@@ -102,11 +102,11 @@ func (c containment) slowCancel() {
     }
   }
 }`, script))
-	c.env = append(slices.Clip(c.env), "PATH="+c.bin+":"+os.Getenv("PATH")) // the CLI has nomad parse the job
+	c.env = append(slices.Clip(c.env), "PATH="+c.bin+":"+os.Getenv("PATH")) // gangd submit runs nomad to parse the job
 	printed := strings.Fields(c.run("gangd", "submit", "-detach", job))
 	id := gang.ID(printed[len(printed)-1])
 	c.eventually(waitTimeout, "the job has set its trap", func() string {
-		log, _ := c.tryRun("gangd", "logs", string(id)) // it fails until the job starts
+		log, _ := c.tryRun("gangd", "logs", string(id)) // the command fails until the job starts
 		return missingUnless(strings.Contains(log, "ready"), "its log is %q", log)
 	})
 
@@ -117,7 +117,7 @@ func (c containment) slowCancel() {
 	c.awaitState(id, waitTimeout, gang.Cancelled)
 }
 
-// stuckProcess cancels a gang during a write that the file server has accepted, and which no signal can interrupt.
+// testStuckProcess cancels a gang during a write that the file server has accepted, and which no signal can interrupt.
 func (c containment) stuckProcess() {
 	dd := fmt.Sprintf("dd if=/dev/zero of=%s/stuck bs=1000", c.mount.path)
 	id := c.runningScript("writer", dd).ID
@@ -141,7 +141,7 @@ func (c containment) stuckProcess() {
 }
 
 func inSystemCall(p process, number int) bool {
-	call, _ := os.ReadFile(fmt.Sprintf("/proc/%d/syscall", p.pid)) // empty if it has exited
+	call, _ := os.ReadFile(fmt.Sprintf("/proc/%d/syscall", p.pid)) // empty if the process has exited
 	return strings.HasPrefix(string(call), fmt.Sprint(number, " "))
 }
 
@@ -156,7 +156,7 @@ func (c containment) gpusHeldBy(id gang.ID) (held int) {
 	return held
 }
 
-// hungMount stops the file server while one tenant cancels its trials, as early stopping does.
+// testHungMount stops the file server while one tenant cancels its trials, as early stopping does.
 func (c containment) hungMount() {
 	var trials []gang.ID
 	for range 3 {
@@ -171,7 +171,7 @@ func (c containment) hungMount() {
 		c.awaitState(id, waitTimeout, gang.Cancelled)
 	}
 	c.eventually(waitTimeout, "doctor names the mount", func() string {
-		out, _ := c.doctor() // it fails if it finds a problem
+		out, _ := c.doctor() // doctor fails if it finds a problem
 		return missingUnless(strings.Contains(out, "mount "+c.mount.path+": it does not respond on client-0, client-1"), "it prints %s", out)
 	})
 	c.requireState(user, gang.Running)
@@ -183,7 +183,7 @@ func (c containment) hungMount() {
 	c.mount.resume()
 	c.awaitState(user, waitTimeout, gang.Succeeded)
 	c.awaitState(starter, waitTimeout, gang.Succeeded)
-	c.eventually(waitTimeout, "doctor forgets the mount", func() string {
+	c.eventually(waitTimeout, "doctor no longer names the mount", func() string {
 		out, _ := c.doctor()
 		return missingUnless(!strings.Contains(out, c.mount.path), "it prints %s", out)
 	})
@@ -224,7 +224,7 @@ const (
 func (c containment) onVictimNode(start func()) {
 	spare := c.nomadNode("client-1").ID
 	c.run("nomad", "node", "eligibility", "-disable", spare)
-	c.eventually(waitTimeout, "client-1 is ineligible", func() string { return missingUnless(c.notReadyReason("client-1") != "", "it is ready") })
+	c.eventually(waitTimeout, "client-1 is ineligible", func() string { return missingUnless(c.notReadyReason("client-1") != "", "the node is still ready") })
 	start()
 	c.run("nomad", "node", "eligibility", "-enable", spare)
 	c.eventually(waitTimeout, "client-1 is ready", func() string { return c.notReadyReason("client-1") })
@@ -252,7 +252,7 @@ func (c containment) deadNode() {
 	for _, element := range c.elements(sweep) {
 		c.awaitState(element.ID, waitTimeout, gang.Succeeded)
 	}
-	// An operator's script for release 0.4 may still do this.
+	// Scripts that were written for release 0.4 may still run these commands, so they must succeed.
 	c.run("gangd", "release", "-force", string(cancelled))
 	c.run("gangd", "release", "-force", string(sweep))
 }
@@ -263,7 +263,8 @@ func (c containment) elements(array gang.ID) []ganginfo.Status {
 	return response.Gangs
 }
 
-// lostWriter uses a tier with an unlimited lost_writer_wait. The lost node returns with a different GPU board.
+// testLostWriter loses the node of a gang whose tier has an unlimited lost_writer_wait. The gang must stay queued
+// until the node returns, which it does with a different GPU board.
 func (c containment) lostWriter() {
 	c.configOf("gangd-0").reload("tier \"careful\" {\npriority = 250\nlost_writer_wait = \"unlimited\"\n}")
 	var id gang.ID
@@ -297,7 +298,8 @@ func (c containment) divergingPrograms() {
 			c.t.Errorf("want at most %d GPUs in quarantine, got %+v", limit, quarantine.GPUs)
 		}
 	}
-	// After a quarantine this gang would no longer fit, so it could not show that its program causes the failures.
+	// This gang needs all GPUs. If one were quarantined, the gang could not run again to show that its program causes
+	// the failures.
 	c.awaitState(diverging("wide", shape(16, 8), 0), 2*waitTimeout, gang.Failed)
 	requireQuarantined(0)
 

@@ -17,7 +17,7 @@ func TestCoreGangs(t *testing.T) {
 	c.runParts(t, scenarioParts(2, preemptionScenarios...)...)
 	c.runParts(t,
 		part{"run in images", 1, containerImages},
-		part{"are watched", 2, detectsFaultyRanks},
+		part{"detect faulty ranks", 2, detectsFaultyRanks},
 		part{"are accounted", 1, accounting})
 }
 
@@ -27,7 +27,7 @@ func TestCoreLanes(t *testing.T) {
 	c := startLanesCluster(t)
 	c.runParts(t,
 		part{"are warm", 1, warmLanes},
-		part{"of gangs of tenants", 0, tokenAccess},
+		part{"token access", 0, tokenAccess},
 		part{"are preempted across tenants", 1, preemptionAcrossTenants},
 		part{"are monitored", 1, monitoring(fmt.Sprint("127.0.0.1:", lanesPort+195))},
 		part{"a cancelled jobspec keeps its output", 0, cancelledJobKeepsItsOutput},

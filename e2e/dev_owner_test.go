@@ -44,7 +44,7 @@ func TestCoreDevWithSudo(t *testing.T) {
 		t.Errorf("doctor warns the owner of a private cluster:\n%s", report)
 	}
 	i.run(i.asUser("gangd", "token", "create", "-tenant", "colleague"))
-	(&testCluster{t: t}).eventually(waitTimeout, "doctor asks for limits", func() string {
+	(&testCluster{t: t}).eventually(waitTimeout, "doctor recommends tenant limits", func() string {
 		report := i.run(i.asUser("gangd", "doctor"))
 		return missingUnless(strings.Contains(report, "every tenant may"), "it says %s", report)
 	})
@@ -72,12 +72,13 @@ func TestCoreDevWithSudo(t *testing.T) {
 func (i *installation) awaitLog(gang, text string) {
 	i.t.Helper()
 	(&testCluster{t: i.t}).eventually(waitTimeout, gang+" prints "+text, func() string {
-		log, _ := i.asUser("gangd", "logs", gang).CombinedOutput() // it has no log until it starts
+		log, _ := i.asUser("gangd", "logs", gang).CombinedOutput() // the gang has no log until it starts
 		return missingUnless(strings.Contains(string(log), text), "its log is %s", log)
 	})
 }
 
-// checkOnlyTheOwnerIsAdmitted tries a running `gangd dev` as its owner, as another user and as a job.
+// checkOnlyTheOwnerIsAdmitted accesses a running `gangd dev` as its owner, as another user and as a job. Only the
+// owner may succeed.
 func (i *installation) checkOnlyTheOwnerIsAdmitted(banner string) {
 	t := i.t
 	credentials := i.credentials()
@@ -88,7 +89,7 @@ func (i *installation) checkOnlyTheOwnerIsAdmitted(banner string) {
 	for _, command := range [][]string{{"gangd", "nodes"}, {"gangd", "dev", "-env", "-base-port", fmt.Sprint(i.port)}} {
 		out, err := i.asOtherUser(command...).CombinedOutput()
 		if err == nil || !strings.Contains(string(out), "belongs to nobody") {
-			t.Errorf("another user ran %v: %v\n%s", command, err, out)
+			t.Errorf("%v as another user: got %v, want a refusal\n%s", command, err, out)
 		}
 	}
 
@@ -100,7 +101,7 @@ func (i *installation) checkOnlyTheOwnerIsAdmitted(banner string) {
 
 	must(t, os.WriteFile(i.dir+"/home/caller/dev.log", []byte(banner), 0o644))
 	if out, err := i.asUser("gangd", "run", "-project", "caller", "--", "true").CombinedOutput(); err == nil || !strings.Contains(string(out), "dev.log") {
-		t.Errorf("a project with the cluster's link: %v\n%s", err, out)
+		t.Errorf("a project that contains the cluster's token: got %v, want a refusal that names dev.log\n%s", err, out)
 	}
 
 	logs := regexp.MustCompile(`Logs: +(\S+)`).FindStringSubmatch(banner)[1]
@@ -158,7 +159,7 @@ func requireTokens(t testing.TB, base int) {
 		must(t, err)
 		response.Body.Close()
 		if response.StatusCode != http.StatusUnauthorized && response.StatusCode != http.StatusForbidden {
-			t.Errorf("%s %s without a token: %s", r.method, url, response.Status)
+			t.Errorf("%s %s without a token: got %s, want 401 or 403", r.method, url, response.Status)
 		}
 	}
 	requireClientCertificate(t, base+2, consulTLSByte)
@@ -182,6 +183,6 @@ func requireClientCertificate(t testing.TB, port int, tlsByte byte) {
 	must(t, err)
 	_, err = tls.Client(conn, &tls.Config{InsecureSkipVerify: true}).Read(make([]byte, 1))
 	if err == nil || !strings.Contains(err.Error(), "certificate") {
-		t.Errorf("port %d without a certificate: %v", port, err)
+		t.Errorf("port %d without a certificate: got %v, want a certificate error", port, err)
 	}
 }

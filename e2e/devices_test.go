@@ -11,8 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// gpuFaults checks that XIDs and failed probes take GPUs out of service, and that recovery returns them. A throttled
-// GPU is reported, but stays healthy.
+// testGPUFaults checks that XIDs and failed probes take GPUs out of service, and that recovery returns them. A
+// throttled GPU is reported, but stays healthy.
 func (c *testCluster) gpuFaults(t *testing.T, _ referenceVideo) {
 	c = c.with(t)
 	c.injectGPUFault("client-0", "xid 119 gpu 3", 3)
@@ -23,15 +23,15 @@ func (c *testCluster) gpuFaults(t *testing.T, _ referenceVideo) {
 	seven := c.submit(gangFile("seven", "  gpus = 7", steps))
 	two := c.submit(gangFile("two", "  gpus = 16\n  gpus_per_node = 8", steps))
 	if on := c.awaitState(seven, time.Minute, gang.Succeeded).Lanes[0]; on.NodeName != "client-0" || !slices.Equal(on.GPUs, []int{0, 1, 2, 4, 5, 6, 7}) {
-		t.Errorf("the gang of 7 ran on GPUs %v of %s", on.GPUs, on.NodeName)
+		t.Errorf("the gang of 7 ran on GPUs %v of %s, want the healthy GPUs of client-0", on.GPUs, on.NodeName)
 	}
 	for _, m := range c.awaitState(two, time.Minute, gang.Succeeded).Lanes {
 		if m.NodeName == "client-0" || m.NodeName == "client-1" {
-			t.Errorf("the gang of 2 x 8 ran on %s", m.NodeName)
+			t.Errorf("the gang of 2 x 8 ran on %s, which has faulty GPUs", m.NodeName)
 		}
 	}
 	want := "needs 32 GPUs (4 nodes x 8); 23 of 23 usable H100-80GB are free; it cannot start until unavailable nodes or GPUs recover"
-	c.eventually(waitTimeout, "the gang of 32 says why it waits", func() string {
+	c.eventually(waitTimeout, "the gang of 32 reports its wait reason", func() string {
 		if s := c.status(all); s.State != gang.Queued || s.Code != client.WaitCapacity || s.Reason != want {
 			return fmt.Sprintf("it is %s with code %s and the reason %q", s.State, s.Code, s.Reason)
 		}
@@ -57,13 +57,13 @@ func (c *testCluster) gpuFaults(t *testing.T, _ referenceVideo) {
 	c.eventually(waitTimeout, "Nomad shows the slow GPU", func() string {
 		out := c.run("nomad", "node", "status", "-stats", c.nomadNode("client-0").ID)
 		if n := strings.Count(out, "hardware thermal slowdown"); n != 1 || !strings.Contains(out, "Power usage") {
-			return fmt.Sprintf("%d GPUs are hot:\n%s", n, out)
+			return fmt.Sprintf("%d GPUs are throttled, want 1:\n%s", n, out)
 		}
 		return ""
 	})
 	for _, g := range c.node("client-0").GPUs {
 		if !g.Healthy {
-			t.Errorf("GPU %d is bad: %s", g.Index, g.Reason)
+			t.Errorf("GPU %d is unhealthy, want healthy: %s", g.Index, g.Reason)
 		}
 	}
 	c.fault("client-0", "throttle none gpu 2")
@@ -89,7 +89,7 @@ func (c *testCluster) injectGPUFault(node, line string, want ...int) {
 	c.t.Logf("gangd knew of %q on %s after %s: %s", line, node, time.Since(began).Round(time.Millisecond), c.node(node).GPUs[want[0]].Reason)
 }
 
-// unhealthyInNomad waits until Nomad's servers know which GPUs are unhealthy.
+// awaitUnhealthyInNomad waits until Nomad's servers know which GPUs are unhealthy.
 func (c *testCluster) unhealthyInNomad(node string, want ...int) {
 	c.t.Helper()
 	began := time.Now()
@@ -108,7 +108,7 @@ func (c *testCluster) unhealthyInNomad(node string, want ...int) {
 		}
 		slices.Sort(bad)
 		if !slices.Equal(bad, want) {
-			return fmt.Sprintf("it calls GPUs %v unhealthy", bad)
+			return fmt.Sprintf("Nomad reports GPUs %v as unhealthy", bad)
 		}
 		return ""
 	})

@@ -16,7 +16,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// diskPressure fills a node's disk while another tenant's gang runs there.
+// testDiskPressure fills a node's disk while another tenant's gang runs there.
 func diskPressure(t *testing.T, c *testCluster) {
 	const node = "client-0"
 	c.awaitIdle(waitTimeout) // the mount would hide the files of open lanes
@@ -29,7 +29,7 @@ func diskPressure(t *testing.T, c *testCluster) {
 		return c.submit(fmt.Sprintf("gang %q {\ntemplate = \"custom\"\ntenant = %[1]q\ngpus = 1\ninfra_retries = %d\nargs = [\"-c\", %q]\n%s\n}",
 			tenant, retries, script, strings.Join(blocks, "\n")))
 	}
-	proceed := func(id gang.ID) { // creates $TMPDIR/go
+	proceed := func(id gang.ID) { // creates $TMPDIR/go, which the gang's script waits for
 		must(t, os.WriteFile(filepath.Join(allocs, c.status(id).Lanes[0].Allocation, ".gangd", "tmp", "go"), nil, 0o644))
 	}
 	wantAttempts := func(s ganginfo.Status, first string, n int) {
@@ -39,20 +39,20 @@ func diskPressure(t *testing.T, c *testCluster) {
 		}
 	}
 
-	// Something else fills the disk. That stops no gang, and the one that fails spends no retry.
+	// A file outside any gang fills the disk. gangd stops no gang for that, and a gang whose write fails spends no retry.
 	victim := submit("victim", 0, `[ $GANGD_ATTEMPT = 1 ] || exit 0; until [ -e $TMPDIR/go ]; do sleep 0.1; done; head -c 1M /dev/zero >$TMPDIR/x`)
 	bystander := submit("bystander", 0, `exec sleep 900`)
 	c.awaitState(victim, waitTimeout, gang.Running)
 	c.awaitState(bystander, waitTimeout, gang.Running)
 	filler := filepath.Join(allocs, "filler")
 	if err := os.WriteFile(filler, make([]byte, 64<<20), 0o600); !errors.Is(err, unix.ENOSPC) {
-		t.Fatalf("filling the disk: %v", err)
+		t.Fatalf("filling the disk: got %v, want ENOSPC", err)
 	}
 	c.awaitFindings(true, "disk pressure: "+allocs, "largest user")
 	proceed(victim)
 	c.awaitWaitCode(victim, client.WaitCapacity, "disk pressure")
 	if n := c.node(node); n.State != client.NodeUnhealthy || n.FailedCheck != string(cluster.CheckDisk) {
-		t.Errorf("the node is %s: %s", n.State, n.Why)
+		t.Errorf("the node is %s, want unhealthy because of its disk: %s", n.State, n.Why)
 	}
 	must(t, os.Remove(filler))
 	wantAttempts(c.awaitState(victim, 2*waitTimeout, gang.Succeeded, gang.Failed), "disk_full", 2)
@@ -68,13 +68,13 @@ func diskPressure(t *testing.T, c *testCluster) {
 	output := filepath.Join(t.TempDir(), "output")
 	c.run("gangd", "download", "-partial", string(hog), output)
 	if kept, err := os.ReadFile(filepath.Join(output, "result")); string(kept) != "kept\n" {
-		t.Errorf("its output is %q, %v", kept, err)
+		t.Errorf("the failed gang's output is %q (error %v), want \"kept\"", kept, err)
 	}
 	resumed := submit("hog", 0, `grep saved $GANGD_CHECKPOINT_DIR/state`, fmt.Sprintf("checkpoint { resume_from = %q }", hog))
 	c.awaitState(resumed, 2*waitTimeout, gang.Succeeded)
 	c.awaitFindings(false, "disk pressure")
 	if s := c.status(bystander); s.State != gang.Running || s.Attempt != 1 {
-		t.Errorf("the bystander is %s: %+v", s.State, s.Attempts)
+		t.Errorf("the bystander is %s, want it running in its first attempt: %+v", s.State, s.Attempts)
 	}
 	c.cancel(bystander)
 	c.awaitIdle(waitTimeout)

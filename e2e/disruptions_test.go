@@ -17,7 +17,7 @@ import (
 // shortSteps is the number of steps of a short gang. The tests interrupt one such gang after each step.
 const shortSteps = 8
 
-// disturbancePart returns a part that disturbs gangs on four nodes, and then deletes their checkpoints.
+// disturbanceSubtest returns a subtest that disturbs gangs on four nodes, and then deletes their checkpoints.
 func disturbancePart(name string, run func(*testCluster)) part {
 	return part{name, 0, func(_ *testing.T, c *testCluster) {
 		c.t.Cleanup(c.cancelAll)
@@ -45,7 +45,7 @@ func (c *testCluster) requireSameVideos(ids []gang.ID) (disturbed int) {
 			continue
 		}
 		if s.Artifact.SHA256 != want {
-			c.t.Errorf("%s made %s at attempt %d, undisturbed it is %s", id, s.Artifact.SHA256, s.Attempt, want)
+			c.t.Errorf("%s produced the video %s in attempt %d, want %s as in the undisturbed run", id, s.Artifact.SHA256, s.Attempt, want)
 		}
 		if a := s.Attempts[0]; s.Attempt > 1 {
 			disturbed++
@@ -61,11 +61,11 @@ func (c *testCluster) diesAfterEachStep() {
 		ids = append(ids, c.submitShortGang(fmt.Sprint("dies", step), fmt.Sprintf("step_ms = 200\nexit = {\n rank = %d\n step = %d\n attempt = 1\n code = 1\n}\n", step%2, step)))
 	}
 	if n := c.requireSameVideos(ids); n != shortSteps {
-		c.t.Errorf("%d of %d lost a rank", n, shortSteps)
+		c.t.Errorf("%d of %d gangs lost a rank, want all", n, shortSteps)
 	}
 }
 
-// movesAfterEachStep starts gangs that each pause after a different step, and drains their nodes.
+// testMovesAfterEachStep starts gangs that each pause after a different step, and drains their nodes.
 func (c *testCluster) movesAfterEachStep() {
 	ids := []gang.ID{c.submitShortGang("undisturbed", "")}
 	c.awaitState(ids[0], waitTimeout, gang.Succeeded)
@@ -74,7 +74,7 @@ func (c *testCluster) movesAfterEachStep() {
 	}
 	var nodes []string
 	for i, id := range ids[1:] {
-		c.eventually(waitTimeout, "it waits after its step", func() string {
+		c.eventually(waitTimeout, "the gang reaches its slow step", func() string {
 			s := c.status(id)
 			if s.Progress == nil || s.Progress.Step <= i {
 				return fmt.Sprintf("it is %s, at %+v: %s%s", s.State, s.Progress, s.Why, s.Reason)
@@ -89,7 +89,7 @@ func (c *testCluster) movesAfterEachStep() {
 		defer c.startDrain(node)()
 	}
 	for _, id := range ids[1:] {
-		c.eventually(waitTimeout, "it is stopped, or at its end", func() string {
+		c.eventually(waitTimeout, "the gang's first attempt ends", func() string {
 			if s := c.status(id); s.Attempt == 1 && s.State != gang.Queued && !s.State.Terminal() {
 				return fmt.Sprintf("it is %s, at %+v", s.State, s.Progress)
 			}
@@ -97,11 +97,11 @@ func (c *testCluster) movesAfterEachStep() {
 		})
 	}
 	if n := c.requireSameVideos(ids); n < shortSteps/2 { // on a busy machine, the others may finish before the drain
-		c.t.Errorf("%d of %d moved", n, shortSteps-1)
+		c.t.Errorf("%d of %d gangs moved, want at least half", n, shortSteps-1)
 	}
 }
 
-// losesKeepers kills keepers while a checkpoint is partly written.
+// testKeeperLoss kills keepers while a checkpoint is partly written.
 func (c *testCluster) losesKeepers() {
 	gangOfVideo := func(name, more string) gang.ID {
 		return c.submit(gangFile(name, shape(4, 2, "checkpoint {}"), small+"seed = 8\nsteps = 40\n"+more))
@@ -109,14 +109,14 @@ func (c *testCluster) losesKeepers() {
 	ids := []gang.ID{gangOfVideo("undisturbed", ""), gangOfVideo("bereft", "step_ms = 100"+slowFirstAttempt(20))}
 	for attempt := 1; attempt <= 2; attempt++ {
 		var s ganginfo.Status
-		c.eventually(waitTimeout, "it saves its state", func() string {
+		c.eventually(waitTimeout, "the attempt has a checkpoint", func() string {
 			s = c.status(ids[1])
 			if s.Attempt < attempt || s.State != gang.Running || len(s.Saved) == 0 || s.Saved[0].Attempt < attempt {
 				return fmt.Sprintf("it is %s at attempt %d, %+v: %s%s", s.State, s.Attempt, s.Progress, s.Why, s.Reason)
 			}
 			return ""
 		})
-		keeper := c.ranks(s)[2*(attempt-1)].parent // first that of member 0, which commits, then that of member 1
+		keeper := c.ranks(s)[2*(attempt-1)].parent // first the keeper of member 0, which commits checkpoints, then the keeper of member 1
 		left := c.blobs(".partial")
 		for deadline := time.Now().Add(5 * time.Second); c.blobs(".partial") <= left && time.Now().Before(deadline); {
 			// Busy-wait: a partial object exists too briefly for a sleeping poll to see it.
@@ -125,11 +125,11 @@ func (c *testCluster) losesKeepers() {
 		c.t.Logf("attempt %d lost a keeper; %d objects are half written, step %d was the newest that was saved", attempt, c.blobs(".partial"), s.Saved[0].Step)
 	}
 	if n := c.requireSameVideos(ids); n != 1 {
-		c.t.Errorf("it took one attempt")
+		c.t.Errorf("the gang needed only one attempt, although its keepers were killed")
 	}
 }
 
-// survivesDisruptions disrupts one gang of 16 GPUs repeatedly, after random steps.
+// testRepeatedDisruptions disrupts one gang of 16 GPUs repeatedly, after random steps.
 func (c *testCluster) survivesDisruptions() {
 	random := rand.New(rand.NewPCG(soak.Seed(c.t), 0))
 	gangOfVideo := func(name string, step time.Duration) string {
@@ -142,13 +142,13 @@ func (c *testCluster) survivesDisruptions() {
 		name   string
 		inject func(*testCluster, ganginfo.Status) (repair func())
 	}{
-		{"it shrinks to 8 GPUs, and grows to 16 again", (*testCluster).shrinkAndGrow},
+		{"the gang shrinks to 8 GPUs, and grows to 16 again", (*testCluster).shrinkAndGrow},
 		{"a rank is killed", func(c *testCluster, s ganginfo.Status) func() {
 			c.ranks(s)[random.IntN(s.Members.GPUs())].kill(c.t)
 			return func() {}
 		}},
 		{"a GPU fails", (*testCluster).failGPU},
-		{"a more urgent gang comes", (*testCluster).preemptBriefly},
+		{"a higher tier preempts", (*testCluster).preemptBriefly},
 		{"a node is drained", (*testCluster).drainFirstMember},
 	}
 	// The resize stays first: after a failure the gang avoids the affected nodes, and may not find 8 GPUs.
@@ -157,23 +157,23 @@ func (c *testCluster) survivesDisruptions() {
 	for _, e := range events {
 		var s ganginfo.Status
 		after := 1 + random.IntN(4)
-		c.eventually(waitTimeout, "it goes on", func() string {
+		c.eventually(waitTimeout, "the gang makes progress", func() string {
 			s = c.status(id)
 			if s.State.Terminal() {
-				c.t.Fatalf("it is %s before all had befallen it: %s", s.State, s.Why)
+				c.t.Fatalf("it is %s before all faults were injected: %s", s.State, s.Why)
 			}
 			if s.State != gang.Running || len(s.Saved) == 0 || s.Members.GPUs() != 16 || s.Progress.Step < s.Saved[0].Step+1 {
 				return fmt.Sprintf("it is %s on %d GPUs, at %+v: %s%s", s.State, s.Members.GPUs(), s.Progress, s.Why, s.Reason)
 			}
 			after--
 			if after > 0 {
-				return "a few more looks"
+				return "waiting for a few more polls"
 			}
 			return ""
 		})
 		c.t.Logf("attempt %d, step %d of %d: %s", s.Attempt, s.Progress.Step, s.Progress.Steps, e.name)
 		repair := e.inject(c, s)
-		c.eventually(waitTimeout, "it runs again after: "+e.name, func() string {
+		c.eventually(waitTimeout, "the gang runs again after: "+e.name, func() string {
 			if now := c.status(id); now.Attempt == s.Attempt || now.State != gang.Running {
 				return fmt.Sprintf("it is %s at attempt %d, %+v: %s%s", now.State, now.Attempt, now.Progress, now.Why, now.Reason)
 			}
@@ -219,14 +219,14 @@ func (c *testCluster) preemptBriefly(s ganginfo.Status) (repair func()) {
 // awaitHealthyGPUs waits until all nodes are ready and all GPUs are healthy.
 func (c *testCluster) awaitHealthyGPUs() {
 	c.t.Helper()
-	c.eventually(waitTimeout, "all GPUs are sound", func() string {
+	c.eventually(waitTimeout, "all GPUs are healthy", func() string {
 		for _, n := range c.nodes() {
 			if n.State != client.NodeReady {
 				return fmt.Sprintf("%s is %s: %s", n.Name, n.State, n.Why)
 			}
 			for _, g := range n.GPUs {
 				if !g.Healthy {
-					return fmt.Sprintf("GPU %d of %s is not: %s", g.Index, n.Name, g.Reason)
+					return fmt.Sprintf("GPU %d of %s is unhealthy: %s", g.Index, n.Name, g.Reason)
 				}
 			}
 		}
@@ -238,14 +238,14 @@ func (c *testCluster) shrinkAndGrow(s ganginfo.Status) (repair func()) {
 	c.awaitHealthyGPUs()
 	c.awaitPreemptible(s.ID)
 	id := c.submit(gangFile("beside", shape(24, 8, `tier = "interactive"`), for32Ranks(long)))
-	c.eventually(waitTimeout, "it runs on 8 GPUs", func() string {
+	c.eventually(waitTimeout, "the gang runs on 8 GPUs", func() string {
 		if now := c.status(s.ID); now.State != gang.Running || now.Members.GPUs() != 8 {
 			return fmt.Sprintf("it is %s on %d GPUs: %s%s", now.State, now.Members.GPUs(), now.Why, now.Reason)
 		}
 		return ""
 	})
 	c.cancel(id)
-	c.eventually(waitTimeout, "it runs on 16 GPUs again", func() string {
+	c.eventually(waitTimeout, "the gang runs on 16 GPUs again", func() string {
 		if now := c.status(s.ID); now.State != gang.Running || now.Members.GPUs() != 16 {
 			return fmt.Sprintf("it is %s on %d GPUs, at %+v: %s%s", now.State, now.Members.GPUs(), now.Progress, now.Why, now.Reason)
 		}

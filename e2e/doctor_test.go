@@ -20,8 +20,8 @@ func (c *testCluster) installation() gang.Installation {
 	return gang.SealKey(strings.TrimSpace(c.run("consul", "kv", "get", "gangd/"+gang.SealKeyName))).Installation()
 }
 
-// doctor returns the first report of gangd doctor that names no silent node: on a busy machine,
-// any node's heartbeat may be late for a moment.
+// doctor runs gangd doctor until its report names no silent node, and returns that report without its warnings. On a
+// busy machine, any node's heartbeat may be late for a moment.
 func (c *testCluster) doctor(args ...string) (out string, err error) {
 	c.t.Helper()
 	c.eventually(waitTimeout, "doctor reports no silent node", func() string {
@@ -32,25 +32,25 @@ func (c *testCluster) doctor(args ...string) (out string, err error) {
 	return out, err
 }
 
-// withoutWarnings cuts doctor's text or JSON after its findings.
+// withoutWarnings returns doctor's text or JSON output up to the start of its warnings.
 func withoutWarnings(out string) string {
 	out, _, _ = strings.Cut(out, "\nWarnings:")
 	out, _, _ = strings.Cut(out, `"warnings":`)
 	return out
 }
 
-// doctorFixes requires that gangd doctor -fix repairs n findings, and has no others but silent nodes.
+// requireDoctorFixes requires that gangd doctor -fix repairs n findings. Silent nodes are the only other findings allowed.
 func (c *testCluster) doctorFixes(n int) {
 	c.t.Helper()
 	out, err := c.tryRun("gangd", "doctor", "-fix", "-json")
 	out = withoutWarnings(out)
 	silent := strings.Count(out, "node is silent")
 	if strings.Count(out, `"mended":`) != n || strings.Count(out, `"problem":`) != n+silent || (err == nil) != (silent == 0) {
-		c.t.Errorf("doctor -fix should repair %d findings, but says, with %v:\n%s", n, err, out)
+		c.t.Errorf("doctor -fix should repair %d findings, but returned %v:\n%s", n, err, out)
 	}
 }
 
-// doctorFindsNoOrphans runs gangd doctor repeatedly during churn, in which nothing needs a repair.
+// requireNoRepairsDuring runs gangd doctor repeatedly while churn runs, and requires that it never suggests a repair.
 func (c *testCluster) doctorFindsNoOrphans(churn func()) {
 	ctx, stop := context.WithCancel(c.t.Context())
 	var doctor sync.WaitGroup
@@ -71,7 +71,7 @@ func (c *testCluster) doctorFindsNoOrphans(churn func()) {
 // checkDoctorRepairs creates a stray lane job and an orphaned checkpoint. Doctor must remove only the job.
 func (c *testCluster) checkDoctorRepairs() {
 	if out, err := c.doctor(); err != nil {
-		c.t.Errorf("on a cluster that is well it says, with %v:\n%s", err, out)
+		c.t.Errorf("doctor on a healthy cluster returned %v, want no findings:\n%s", err, out)
 	}
 	stray := gang.LaneJobID("ddim", "00000000", c.installation().LaneID("stray", gang.Fence{}, 1, 0))
 	job := nomadapi.NewBatchJob(stray, stray, "global", 50)
@@ -85,16 +85,16 @@ func (c *testCluster) checkDoctorRepairs() {
 
 	out, err := c.doctor()
 	if err == nil || strings.Count(out, "\n") != 1 || !strings.Contains(out, stray) {
-		c.t.Errorf("of a stray job and a checkpoint of no gang it says, with %v:\n%s", err, out)
+		c.t.Errorf("doctor returned %v, want one finding, for the stray job:\n%s", err, out)
 	}
 	c.doctorFixes(1)
 	if out, err := c.doctor("-json"); err != nil || !strings.Contains(out, `"findings": []`) {
-		c.t.Errorf("after that it says:\n%s", out)
+		c.t.Errorf("doctor still has findings after the repair:\n%s", out)
 	}
 	if slices.Contains(c.laneJobs(), stray) {
-		c.t.Errorf("there are the jobs %v", c.laneJobs())
+		c.t.Errorf("the stray job is still among the lane jobs %v", c.laneJobs())
 	}
-	if _, err := os.Stat(left); err != nil { // its gang's record may yet be restored
+	if _, err := os.Stat(left); err != nil { // doctor must keep the checkpoint, because its gang's record may yet be restored
 		c.t.Errorf("the checkpoint is gone: %v", err)
 	}
 	must(c.t, os.RemoveAll(filepath.Dir(left)))

@@ -23,7 +23,7 @@ gang "drained" {
   args     = ["-c", "echo weights >model.pt; echo written; exec sleep infinity"]
 }`
 
-// drainsWaitForUploads drains a node that has the only copy of a gang's files, because the store is unavailable.
+// testDrainsWaitForUploads drains a node that has the only copy of a gang's files, because the store is unavailable.
 func drainsWaitForUploads(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	c.run("nomad", "job", "run", "-detach", "jobspecs/jobspec/jobspec.nomad.hcl")

@@ -68,14 +68,15 @@ func spansNodesWithFakeEngine(nodes int) func(*testing.T, *testCluster) {
 type spanningEngine struct {
 	*testCluster
 	members, gpusPerNode, steps int
-	// hold keeps a lengthy video from ending. It does nothing for an engine whose steps are slow enough anyway.
+	// setHeld(true) keeps a long video from ending, and setHeld(false) lets it end. It does nothing for an engine
+	// whose steps are slow enough anyway.
 	hold func(held bool)
 
 	api *client.Client
 }
 
-// serve cancels, preempts and crashes videos. Each resumed video must equal the undisturbed one, and only the loss of
-// a member may reload the engine.
+// testServing cancels, preempts and crashes videos. Each resumed video must equal the undisturbed one, and only the
+// loss of a member may reload the engine.
 func (e *spanningEngine) serve() {
 	t := e.t
 	e.configureModel()
@@ -125,7 +126,7 @@ func (e *spanningEngine) reportsCutPrompt() {
 	v, err := e.api.Video(e.t.Context(), id)
 	must(e.t, err)
 	if len(v.Warnings) != 1 || !strings.Contains(v.Warnings[0].Message, "first 511") {
-		e.t.Errorf("the warnings are %+v", v.Warnings)
+		e.t.Errorf("the warnings are %+v, want one about the truncated prompt", v.Warnings)
 	}
 }
 
@@ -172,7 +173,7 @@ func (e *spanningEngine) create(prompt, tier string) string {
 	return v.ID
 }
 
-// begin creates a video that the engine holds, and returns its ID once it has completed a step.
+// startHeldVideo creates a video that the engine holds, and returns its ID once it has completed a step.
 func (e *spanningEngine) begin() string {
 	e.hold(true)
 	id := e.create("a lengthy voyage", "production")
@@ -184,7 +185,7 @@ func (e *spanningEngine) begin() string {
 	return id
 }
 
-// await returns the content of a video that must succeed in the given attempt.
+// awaitContent returns the content of a video that must succeed in the given attempt.
 func (e *spanningEngine) await(id string, attempt int) []byte {
 	e.t.Helper()
 	s := e.awaitState(e.gangOf(id), engineTimeout, gang.Succeeded)
@@ -204,7 +205,7 @@ func (e *spanningEngine) gangOf(id string) (of gang.ID) {
 		must(e.t, err)
 		of = gang.ID(v.Gang)
 		exists := of != "" && e.get("/v1/gangs/"+v.Gang, new(ganginfo.Status)) == nil
-		return missingUnless(exists, "it is %s: %+v", v.Stage, v.Error)
+		return missingUnless(exists, "the video is %s: %+v", v.Stage, v.Error)
 	})
 	return of
 }

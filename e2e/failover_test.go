@@ -18,9 +18,9 @@ import (
 )
 
 var (
-	queuedFlag     = flag.Int("queued", 100, "how many gangs wait while leaders fail")
-	failoverRounds = flag.Int("falls", 1, "how many times a leader is killed, how many times it is stopped, and how many times it ends as it should")
-	pausedFor      = flag.Duration("paused", 4*time.Second, "for how long a leader stays stopped after another one leads")
+	queuedFlag     = flag.Int("queued", 100, "how many gangs are queued while leaders fail")
+	failoverRounds = flag.Int("falls", 1, "how many times a leader fails in each way: SIGKILL, SIGSTOP and SIGTERM")
+	pausedFor      = flag.Duration("paused", 4*time.Second, "how long a frozen leader stays frozen after the failover")
 )
 
 // slowFailover is the failover time above which the test prints the agents' logs.
@@ -33,7 +33,7 @@ type failoverCluster struct {
 	ranks   []process
 }
 
-// leadersFail makes one leader after another fail, and measures how long the next one takes to write a decision.
+// testLeaderFailures makes one leader after another fail, and measures how long the next one takes to write a decision.
 func leadersFail(t *testing.T, cluster *testCluster) {
 	c := failoverCluster{testCluster: cluster}
 	defer c.cancelEverything()
@@ -50,17 +50,17 @@ func leadersFail(t *testing.T, cluster *testCluster) {
 			c.signal(agent, syscall.SIGKILL)
 			return func() { c.agent("start", agent) }
 		}},
-		{"stopped", func(agent string) func() {
+		{"frozen", func(agent string) func() {
 			c.signal(agent, syscall.SIGSTOP)
 			return func() {
-				<-time.After(*pausedFor) // a fixed delay, so that it stays frozen while the new leader decides
+				<-time.After(*pausedFor) // a fixed delay, so that the old leader stays frozen while the new one makes decisions
 				c.signal(agent, syscall.SIGCONT)
 			}
 		}},
-		{"ended", func(agent string) func() {
+		{"shut down", func(agent string) func() {
 			c.signal(agent, syscall.SIGTERM)
 			return func() {
-				c.agent("stop", agent) // waits for it to exit
+				c.agent("stop", agent) // waits for the agent to exit
 				c.agent("start", agent)
 			}
 		}},
@@ -69,7 +69,8 @@ func leadersFail(t *testing.T, cluster *testCluster) {
 	durations := make(map[string][]time.Duration)
 	for range *failoverRounds {
 		for _, kind := range kinds {
-			durations[kind.name] = append(durations[kind.name], c.timeFailover(t, kind.fail))
+			took := c.timeFailover(t, kind.fail)
+			durations[kind.name] = append(durations[kind.name], took)
 		}
 	}
 	for _, kind := range kinds {
@@ -159,7 +160,7 @@ func (c *failoverCluster) timeFailover(t *testing.T, fail func(string) func()) t
 	c.eventually(waitTimeout, "an agent leads", func() string {
 		old = c.leader()
 		if old == "" {
-			return "none does"
+			return "no agent holds the lock"
 		}
 		return ""
 	})
@@ -173,9 +174,9 @@ func (c *failoverCluster) timeFailover(t *testing.T, fail func(string) func()) t
 	restore := fail(old)
 	decided := c.probe(t, others)
 	took := time.Since(began)
-	t.Logf("%s fell, %s has decided on %s after %s: it is %s", old, c.leader(), decided.ID, took.Round(time.Millisecond), decided.State)
+	t.Logf("leader %s failed; %s decided on gang %s after %s, and the gang is %s", old, c.leader(), decided.ID, took.Round(time.Millisecond), decided.State)
 	restore()
-	c.eventually(waitTimeout, "the old leader follows", func() string {
+	c.eventually(waitTimeout, "another agent leads", func() string {
 		if now := c.leader(); now == old || now == "" {
 			return fmt.Sprintf("%q leads", now)
 		}
@@ -185,8 +186,8 @@ func (c *failoverCluster) timeFailover(t *testing.T, fail func(string) func()) t
 	return took
 }
 
-// probe submits a small gang to each agent repeatedly, until one accepts it. The response comes after the next leader
-// has written its decision on the gang.
+// submitProbe submits a small gang to each agent repeatedly, until one accepts it. The response comes after the next
+// leader has written its decision on the gang.
 func (c *failoverCluster) probe(t *testing.T, agents []string) ganginfo.Status {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
@@ -202,7 +203,7 @@ func (c *failoverCluster) probe(t *testing.T, agents []string) ganginfo.Status {
 					accepted <- found[0]
 					return
 				}
-				<-time.After(20 * time.Millisecond) // a fixed delay, because there is no leader to wait on
+				<-time.After(20 * time.Millisecond) // a fixed delay, because no event announces the next leader
 			}
 		}()
 	}
@@ -219,7 +220,7 @@ func (c *failoverCluster) probe(t *testing.T, agents []string) ganginfo.Status {
 // and each probe gang has run once.
 func (c *failoverCluster) requireNothingLost(queued int) {
 	c.t.Helper()
-	c.eventually(5*waitTimeout, "the small gangs end", func() string {
+	c.eventually(5*waitTimeout, "the probe gangs end", func() string {
 		waiting := 0
 		others := 0
 		pairs, _, err := c.consul().KV().List("gangd/gangs/", nil)
@@ -235,14 +236,14 @@ func (c *failoverCluster) requireNothingLost(queued int) {
 			case strings.HasPrefix(string(r.ID), "probe-") && !r.State.Terminal():
 				others++
 			case strings.HasPrefix(string(r.ID), "waiting-"), strings.HasPrefix(string(r.ID), "probe-"), r.ID == c.running.ID:
-				c.t.Fatalf("gang %s is %s at attempt %d: %s\n%+v", r.ID, r.State, r.Attempt, r.Why, r.Attempts)
+				c.t.Fatalf("gang %s is %s at attempt %d, want it unaffected by the failovers: %s\n%+v", r.ID, r.State, r.Attempt, r.Why, r.Attempts)
 			}
 		}
 		if waiting != queued {
-			c.t.Fatalf("%d gangs wait, %d were accepted", waiting, queued)
+			c.t.Fatalf("%d gangs are queued, want %d", waiting, queued)
 		}
 		if others > 0 {
-			return fmt.Sprintf("%d are on their way", others)
+			return fmt.Sprintf("%d probe gangs have not finished", others)
 		}
 		return ""
 	})

@@ -12,13 +12,13 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-var normalFor = flag.Duration("normal", 15*time.Second, "how long gangs are watched on sound GPUs, on a machine that is short of CPU")
+var normalFor = flag.Duration("normal", 15*time.Second, "how long TestNoFalseAlarm runs gangs on healthy GPUs")
 
 // TestNoFalseAlarm runs gangs on healthy GPUs, and starves them of CPU in every other round. No gang may be stopped,
 // and no GPU may be blamed.
 func TestNoFalseAlarm(t *testing.T) {
 	if !*everything {
-		t.Skip("it takes minutes: make soak tells it")
+		t.Skip("takes minutes: run with -everything, as make soak does")
 	}
 	waitInQueue(t)
 	c := start(t, options{base: 8000, clients: 2, vars: map[string]string{"nodes_per_leaf": "2", "lane_idle": "5s"}})
@@ -42,7 +42,7 @@ func TestNoFalseAlarm(t *testing.T) {
 				sha = s.Artifact.SHA256
 			}
 			if s.Attempt != 1 || s.Artifact.SHA256 != sha {
-				t.Errorf("gang %s took %d attempts and made %s; the first one made %s: %+v", id, s.Attempt, s.Artifact.SHA256, sha, c.status(gang.ID(id)).Attempts)
+				t.Errorf("gang %s took %d attempts and produced %s, want one attempt and the first gang's video %s: %+v", id, s.Attempt, s.Artifact.SHA256, sha, c.status(gang.ID(id)).Attempts)
 			}
 			gangs++
 		}

@@ -13,18 +13,19 @@ import (
 // maxStepsLate is how many steps a GPU may compute wrongly before the fault is detected.
 const maxStepsLate = 5
 
-// detectsFaultyRanks makes a rank compute wrongly, run slowly or hang. Each fault must be detected, and the gang must
-// resume and produce the video of an undisturbed run.
+// testDetectsFaultyRanks makes a rank compute wrongly, run slowly or hang. Each fault must be detected, and the gang
+// must resume and produce the video of an undisturbed run.
 func detectsFaultyRanks(t *testing.T, c *testCluster) {
 	c.template("patient", []string{"-peer-timeout", "5m"})
 	want := c.awaitState(c.submit(faultyGang("undisturbed", 0, "")), time.Minute, gang.Succeeded).Artifact.SHA256
 	for _, s := range sample(2, []struct {
 		name, fault string
-		// why is part of the attempt's failure reason. wrong is set if its results are wrong, so that its GPU is quarantined.
+		// why is part of the attempt's failure reason. wrong is true if the rank's results are wrong, so that its GPU
+		// is quarantined.
 		why   string
 		wrong bool
 	}{
-		{"numbers that are not finite", "nan = { rank = 3, step = 8, attempt = 1 }", "NaN", true},
+		{"NaN values", "nan = { rank = 3, step = 8, attempt = 1 }", "NaN", true},
 		{"a hang", "hang = { rank = 3, step = 8, attempt = 1 }", "(step_timeout)", false},
 		{"a wrong sum", "wrong = { rank = 3, step = 8, attempt = 1, reduced = true }", "checksum", true},
 		{"wrong latents", "wrong = { rank = 3, step = 8, attempt = 1 }\n    verify_every = 4", "rank 3's result for step 12", true},
@@ -39,13 +40,13 @@ func detectsFaultyRanks(t *testing.T, c *testCluster) {
 			a := c.status(id).Attempts[0]
 			t.Logf("%d attempts; the first ended %.1f s after its start, by %q: %s", done.Attempt, float64(a.Ended-a.Started)/1000, a.Cause, a.Why)
 			if done.Artifact.SHA256 != want || done.Attempt != 2 || !strings.Contains(a.Why, s.why) {
-				t.Errorf("attempt %d made the video %s, undisturbed it is %s; the first one is kept as %+v", done.Attempt, done.Artifact.SHA256, want, a)
+				t.Errorf("attempt %d produced the video %s, want attempt 2 and %s; the first attempt, which must name the fault, is %+v", done.Attempt, done.Artifact.SHA256, want, a)
 			}
 			faulty := first.Lanes[0].UUIDs[3]
 			if s.wrong {
 				c.requireQuarantined(faulty, a)
 			} else if out := c.run("gangd", "quarantine", "-json"); !strings.Contains(out, `"gpus": []`) {
-				t.Errorf("gangd quarantine prints:\n%s", out)
+				t.Errorf("want no GPU in quarantine, but gangd quarantine prints:\n%s", out)
 			}
 		})
 	}
@@ -63,7 +64,7 @@ func (c *testCluster) requireQuarantined(uuid string, a gang.Attempt) {
 	c.t.Helper()
 	var found int
 	if _, err := fmt.Sscanf(a.Why[strings.LastIndex(a.Why, "step"):], "step %d", &found); err != nil || found-9 >= maxStepsLate {
-		c.t.Errorf("what is wrong since step 9 is found at step %d (%v)", found, err)
+		c.t.Errorf("the fault began at step 9, but was detected only at step %d (error %v)", found, err)
 	}
 	bad := func() bool {
 		for _, n := range c.nodes() {
@@ -76,9 +77,9 @@ func (c *testCluster) requireQuarantined(uuid string, a gang.Attempt) {
 		return false
 	}
 	if out := c.run("gangd", "quarantine"); !strings.Contains(out, uuid) || !bad() || len(slices.Collect(strings.Lines(out))) != 2 {
-		c.t.Errorf("GPU %s computed wrongly; gangd quarantine prints:\n%s", uuid, out)
+		c.t.Errorf("GPU %s computed wrongly, and should be the only one in quarantine; gangd quarantine prints:\n%s", uuid, out)
 	}
 	if out := c.run("gangd", "quarantine", "-json", "-end", uuid); !strings.Contains(out, `"gpus": []`) || bad() {
-		c.t.Errorf("after its end gangd quarantine prints:\n%s", out)
+		c.t.Errorf("the GPU is not back in service after -end; gangd quarantine prints:\n%s", out)
 	}
 }

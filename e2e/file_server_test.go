@@ -21,13 +21,13 @@ type fileServer struct {
 
 // startFileServer mounts a new directory, and passes the options to bindfs.
 func startFileServer(t *testing.T, options ...string) *fileServer {
-	dir, err := os.MkdirTemp("/mnt", "gangd-nfs-") // tenants have a /tmp of their own
+	dir, err := os.MkdirTemp("/mnt", "gangd-nfs-") // not in /tmp, because each tenant has a private /tmp
 	must(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	s := &fileServer{t: t, export: filepath.Join(dir, "export"), path: filepath.Join(dir, "mount")}
 	must(t, os.Mkdir(s.export, 0o755))
 	must(t, os.Mkdir(s.path, 0o755))
-	// Each tenant has its own Unix user.
+	// Open the directories to all users, because each tenant has its own Unix user.
 	must(t, os.Chmod(dir, 0o711))
 	must(t, os.Chmod(s.export, 0o777))
 
@@ -52,7 +52,7 @@ func mountBindfs(t testing.TB, export, path string, options ...string) *os.Proce
 		if err := syscall.Unmount(path, syscall.MNT_DETACH); err != nil {
 			t.Errorf("unmount %s: %v", path, err)
 		}
-		_ = cmd.Process.Kill() // it may have exited with the mount
+		_ = cmd.Process.Kill() // bindfs may have exited on the unmount
 		_ = cmd.Wait()
 	})
 	for deadline := time.Now().Add(waitTimeout); !isMounted(t, path); time.Sleep(20 * time.Millisecond) {

@@ -24,7 +24,7 @@ sys.argv[1:] = ["--logdir=runs", "--host=localhost", "--port=6006", "--load_fast
 main.run_main()
 `
 
-// tensorBoardThroughForward opens a real TensorBoard in a lane with a private network, before and after a restart.
+// testTensorBoardThroughForward opens a real TensorBoard in a lane with a private network, before and after a restart.
 func tensorBoardThroughForward(t *testing.T, c *testCluster) {
 	c.sleepingTemplate("board", `run_as          = "tenant"`, "private_network = true",
 		`driver = "gang"`, fmt.Sprintf("driver = \"gang\"\nuser = %q", c.unprivilegedUser()), "memory = 256", "memory = 1024")

@@ -25,7 +25,7 @@ import (
 type forwarding struct {
 	t     testing.TB
 	cmd   *exec.Cmd
-	lines *bufio.Scanner // of stdout and stderr
+	lines *bufio.Scanner // scans both stdout and stderr
 }
 
 func (c *testCluster) startForward(args ...string) *forwarding {
@@ -59,7 +59,7 @@ func (f *forwarding) awaitAddress() string {
 	return regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(f.await("http://127.0.0.1:"))
 }
 
-// sleepingTemplate registers a copy of jobspecs/custom whose gangs sleep. edits are pairs of old and new text.
+// registerSleepingTemplate registers a copy of jobspecs/custom whose gangs sleep. edits are pairs of old and new text.
 func (c *testCluster) sleepingTemplate(name string, edits ...string) {
 	custom, err := os.ReadFile(filepath.Join(c.root, "jobspecs/custom/custom.nomad.hcl"))
 	must(c.t, err)
@@ -92,13 +92,14 @@ func askAndHalfClose(address, question string) (reply string, _ error) {
 	}
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(waitTimeout))
-	_, _ = io.WriteString(conn, question) // the read fails too
+	_, _ = io.WriteString(conn, question) // if the write fails, the read below fails too
 	_ = conn.(*net.TCPConn).CloseWrite()
 	data, err := io.ReadAll(conn)
 	return string(data), err
 }
 
-// forwardsOwnPorts uses one port number for three servers: the test's, and one in each member of a gang.
+// testForwardsOwnPorts checks that gangd forward reaches only the chosen member's server. It uses one port number for
+// three servers: the test's, and one in each member of a gang.
 func forwardsOwnPorts(t *testing.T, c *testCluster) {
 	c.sleepingTemplate("forward")
 	owner := c.tenant("forwarder")
@@ -121,14 +122,14 @@ func forwardsOwnPorts(t *testing.T, c *testCluster) {
 	f := owner.startForward(id, port, "-member", "1")
 	address := f.awaitAddress()
 	f.await("outside the gang")
-	serve("0", "127.0.0.2") // a neighbor lane of the same Unix user
+	serve("0", "127.0.0.2") // a server in a neighboring lane of the same Unix user
 	if reply, _ := askAndHalfClose(address, "hello"); reply != "" {
 		t.Errorf("another process answered %q", reply)
 	}
 	f.await("connection refused: a process outside the gang")
 	_, err = c.tenantUser("onlooker").api.Forward(t.Context(), id, client.ForwardRequest{Port: foreign.Addr().(*net.TCPAddr).Port})
 	if client.ErrorCode(err) != client.CodeNotFound {
-		t.Errorf("with another tenant's token: %v", err)
+		t.Errorf("forward with another tenant's token: got %v, want not found", err)
 	}
 
 	serve("1", "127.0.0.3")

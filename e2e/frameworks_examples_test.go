@@ -18,7 +18,7 @@ import (
 // The examples save every 20 steps, and testdata/frameworks/paced.py pauses them at each of pauseSteps.
 var (
 	pauseSteps  = []int{45, 65, 85}
-	resumeSteps = []int{0, 40, 60, 80} // by attempt
+	resumeSteps = []int{0, 40, 60, 80} // the step from which each attempt starts
 )
 
 const (
@@ -27,7 +27,7 @@ const (
 	trainerScript   = "train_transformers.py"
 )
 
-// examples runs the scripts in jobspecs/training on that directory's template.
+// exampleSuite runs the scripts in jobspecs/training on that directory's template.
 type examples struct {
 	perNode int
 	// reference returns the directory that testdata/frameworks/reference.py has written.

@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// interruptedSaves makes two complete saves under a bash wrapper with an EXIT trap, and then part of a third.
+// interruptedSaves is a script that makes two complete saves under a bash wrapper with an EXIT trap, and then part of a third.
 const interruptedSaves = scriptPrelude + `
 [ "$BASH" ] || exec bash "$0"
 if ` + secondAttempt + `; then exec sort -u -o $GANGD_OUTPUT_DIR/steps-$RANK *.pt; fi
@@ -42,7 +42,7 @@ func interruptedSaveCase(name, part, marker string, want ...gang.Evidence) func(
 		c.awaitMarks(id, shared, "saved")
 		c.preempt()
 		if output := c.output(id); output("steps-0") != "2" || output("steps-1") != "2" {
-			c.t.Errorf("restored files of the steps %q and %q", output("steps-0"), output("steps-1"))
+			c.t.Errorf("restored files of the steps %q and %q, want only step 2", output("steps-0"), output("steps-1"))
 		}
 		s := c.status(id)
 		c.wantResumes(s, onOtherNodes)

@@ -73,12 +73,12 @@ func (c trainingCase) keepsItsDirectory() {
 	s := c.status(id)
 	c.wantResumes(s, onOtherNodes)
 	if s.CheckpointError != "" || s.Attempts[0].Mode != "graceful" {
-		c.t.Errorf("%s preemption with the checkpoint error %q", s.Attempts[0].Mode, s.CheckpointError)
+		c.t.Errorf("got a %s preemption and the checkpoint error %q, want a graceful one without an error", s.Attempts[0].Mode, s.CheckpointError)
 	}
 }
 
-// mergesDirectories saves as Hugging Face's Trainer does: each rank writes a file, and only rank 0 writes the model
-// and deletes old saves.
+// testMergesDirectories saves as Hugging Face's Trainer does: each rank writes a file, and only rank 0 writes the
+// model and deletes old saves.
 func (c trainingCase) mergesDirectories() {
 	shared := c.shellTemplate("merges", scriptPrelude+`
 		if `+secondAttempt+`; then { pwd; grep -r '' . | sort; } > $GANGD_OUTPUT_DIR/tree-$RANK; exit; fi
@@ -132,7 +132,7 @@ func (c trainingCase) usesSharedFileSystem() {
 		stored += f.size
 	}
 	if stored > modelBytes/64 {
-		c.t.Errorf("the blob store holds %d bytes of checkpoints", stored)
+		c.t.Errorf("the blob store holds %d bytes of checkpoints, want almost none", stored)
 	}
 
 	source := filepath.Join(root, string(id))
@@ -143,7 +143,7 @@ func (c trainingCase) usesSharedFileSystem() {
 			c.t.Errorf("rank %s has the history %q, want %q", rank, got, want)
 		}
 		if output("model-"+rank) != c.readFile(source, "checkpoint", "model-"+rank) {
-			c.t.Errorf("rank %s resumed with another model", rank)
+			c.t.Errorf("rank %s resumed with a different model", rank)
 		}
 	}
 	if after := c.listFiles(source); !maps.Equal(before, after) {
@@ -156,7 +156,7 @@ type fileSummary struct {
 	sha256         string
 }
 
-// listFiles describes the regular files below a directory, by path.
+// listFiles describes the regular files below a directory, keyed by path.
 func (c *testCluster) listFiles(dir string) map[string]fileSummary {
 	c.t.Helper()
 	files := make(map[string]fileSummary)
@@ -175,7 +175,8 @@ func (c *testCluster) listFiles(dir string) map[string]fileSummary {
 	return files
 }
 
-// stopsWhenSilent runs two gangs with the same step_timeout. In one, a single rank keeps printing.
+// testStopsWhenSilent runs two gangs with the same step_timeout. The gang that prints nothing must fail. The other
+// must not, because one of its ranks keeps printing.
 func (c trainingCase) stopsWhenSilent() {
 	const limits = "step_timeout = \"5s\"\ninfra_retries = 0\n"
 	shared := c.shellTemplate("prints", `
@@ -217,7 +218,7 @@ func (c trainingCase) warnsOfNoSaves() {
 		content, _ := os.ReadFile(filepath.Join(shared, "id"))
 		id = gang.ID(strings.TrimSpace(string(content)))
 		if id == "" {
-			return "it has not written its gang's ID"
+			return "the script has not written its gang's ID"
 		}
 		return ""
 	})

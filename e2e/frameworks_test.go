@@ -18,9 +18,9 @@ import (
 
 var frameworksPort = flag.Int("frameworks.port", 7600, "first of the 200 ports of TestFrameworks' cluster")
 
-// TestFrameworks runs programs that save on their own schedule and expect a persistent checkpoint
-// directory: the examples in jobspecs/training, and shell scripts. The cases run concurrently and
-// share their preemptions. The first two move all gangs to the other pair of four nodes, and the third does not.
+// TestFrameworks runs programs that save on their own schedule and expect a persistent checkpoint directory: the
+// examples in jobspecs/training, and shell scripts. The cases run concurrently and share three preemptions. The first
+// two preemptions move all gangs to the other two of the four nodes. After the third, they resume on the same nodes.
 func TestFrameworks(t *testing.T) {
 	waitInQueue(t)
 	python := torchPython(t)
@@ -105,8 +105,8 @@ func (cs *concurrentCases) wait() {
 // nodePairs names the two nodes that are eligible for gangs, and the two that are not.
 type nodePairs struct{ active, spare []string }
 
-// preemptAndSwap preempts all gangs, and lets them resume on the spare nodes once their lanes'
-// directories are gone. All nodes share this machine's disk, where a stale path would still work.
+// preemptAndSwap preempts all gangs, and lets them resume on the spare nodes. It first waits until the old lanes'
+// directories are gone: all nodes share this machine's disk, so a stale path would otherwise still work.
 func (p *nodePairs) preemptAndSwap(c *testCluster) {
 	var directories []string
 	for _, node := range p.active {
@@ -164,7 +164,7 @@ const (
 	onSameNodes  keptNodes = 2
 )
 
-// wantResumes checks that the gang never failed, and where it resumed after each preemption.
+// requireResumes checks that the gang never failed, and where it resumed after each preemption.
 func (c trainingCase) wantResumes(s ganginfo.Status, places ...keptNodes) {
 	c.t.Helper()
 	if len(s.Attempts) != len(places)+1 {

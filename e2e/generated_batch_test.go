@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// faultHold is how long a fault waits for stopped programs to end.
+// faultHold is how long a batch keeps its fault in place while it waits for stopped programs to end.
 const faultHold = 2 * time.Second
 
 // batchFault is what happens to the cluster while the programs of a batch end.
@@ -62,7 +62,7 @@ func (b *generatedBatch) run(c *testCluster, t *testing.T, first int, plans []ru
 		close(b.begun[next])
 		next++
 	}
-	defer func() { // after a fatal error
+	defer func() { // releases the waiting cases after a fatal error
 		for next < batchSteps {
 			begin()
 		}
@@ -104,7 +104,7 @@ func (b *generatedBatch) run(c *testCluster, t *testing.T, first int, plans []ru
 func awaitPreemptor(c *testCluster, id string) {
 	if _, err := c.tryRun("gangd", "wait", "-timeout", waitTimeout.String(), id); err != nil {
 		c.t.Errorf("%v\n%s\n%s", err, c.run("gangd", "explain", id), c.run("gangd", "status"))
-		c.run("gangd", "cancel", id) // it would disturb later batches
+		c.run("gangd", "cancel", id) // the preemptor would disturb later batches
 	}
 }
 
@@ -126,8 +126,8 @@ func (b *generatedBatch) runCase(c *testCluster, t *testing.T, name string, plan
 	})
 }
 
-// withoutLeader kills the leader for the duration of do, if the batch has a failover. The cluster
-// has no standby, because that could take over before the programs have ended.
+// withoutLeader kills the leader for the duration of do, if the batch has a failover. The cluster has no standby
+// agent, because a standby could take over before the programs have ended.
 func (b *generatedBatch) withoutLeader(c *testCluster, do func()) {
 	if b.fault.failover {
 		c.agent("kill", "gangd-0")

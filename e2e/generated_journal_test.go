@@ -59,8 +59,8 @@ func (j runJournal) lastAttempt() (last int) {
 	return last
 }
 
-// ownExit reports whether an attempt has ended by itself, because all members have exited or one has failed, and
-// returns its exit code.
+// ownExit returns an attempt's exit code, and reports whether the attempt has ended by itself. That is the case once
+// all members have exited or one has failed.
 func (j runJournal) ownExit(attempt, members int) (code int, exited bool) {
 	exits := j.ofAttempt(attempt).ofKind("exit")
 	for _, e := range exits {

@@ -15,7 +15,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 )
 
-// storeRecovery bounds how long downloads may still fail after an outage of the store.
+// storeRecovery is how long downloads may still fail after an outage of the store.
 const storeRecovery = 20 * time.Second
 
 // checkRunsOnce verifies that the program runs again after its own exit only if a retry is configured.
@@ -124,7 +124,7 @@ func (r *generatedRun) checkFiles(j runJournal, g client.Gang) {
 	}
 }
 
-// kept returns the files and directories that must be fetchable.
+// mustBeKept returns the events of the files and directories that must be available for download.
 func (j runJournal) kept(succeeded bool) runJournal {
 	return j.ofKind("file", "directory").where(func(e journalEvent) bool {
 		inCheckpoint := j.where(func(other journalEvent) bool { return other.Place == checkpointPlace })
@@ -189,7 +189,7 @@ func (r *generatedRun) download(options []string) download {
 
 	d := download{entries: make(map[string]string)}
 	d.printed, d.err = r.tryRun("gangd", slices.Concat([]string{"download"}, options, []string{r.id, dir})...)
-	root, err := os.OpenRoot(dir) // links that leave the download do not count
+	root, err := os.OpenRoot(dir) // symbolic links that point outside the download do not count
 	if err != nil {
 		return d
 	}

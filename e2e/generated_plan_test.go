@@ -12,7 +12,7 @@ import (
 // runPlan is one generated case. testdata/generated/program.py reads the fields that have a JSON name.
 type runPlan struct {
 	Members []memberPlan `json:"members"`
-	// Codes has the main member's exit code for each attempt. The last one repeats.
+	// Codes holds the main member's exit code for each attempt. Further attempts use the last code.
 	Codes   []int       `json:"codes"`
 	Handler saveHandler `json:"handler"`
 
@@ -31,7 +31,7 @@ type memberPlan struct {
 	Role memberRole `json:"role"`
 	// DelayMillis is the time between the member's last file and its exit.
 	DelayMillis int `json:"delay_ms"`
-	// Entries has a list for each attempt. The last one repeats.
+	// Entries holds a list for each attempt. Further attempts use the last list.
 	Entries [][]entryPlan `json:"entries"`
 }
 
@@ -52,10 +52,10 @@ type entryPlan struct {
 type memberRole string
 
 const (
-	mainMember      memberRole = "main"      // at the gate, with the attempt's code
-	peerMember      memberRole = "peer"      // at the gate, with 0
-	earlyMember     memberRole = "early"     // without waiting for the gate, with 0
-	dependentMember memberRole = "dependent" // like a peer, but never if the main member fails
+	mainMember      memberRole = "main"      // exits at the gate, with the attempt's code
+	peerMember      memberRole = "peer"      // exits at the gate, with 0
+	earlyMember     memberRole = "early"     // exits with 0 without waiting for the gate
+	dependentMember memberRole = "dependent" // exits like a peer, but never if the main member fails
 )
 
 // saveHandler is a program's response to the checkpoint signal.
@@ -88,7 +88,7 @@ const (
 const (
 	checkpointPlace = "checkpoint"
 	everySecond     = "1s"
-	generatedGPUs   = 8 // on each node
+	generatedGPUs   = 8 // GPUs on each node
 )
 
 var (

@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// generatedTimeout bounds each wait. It is long because the cases of a batch share the CPUs.
+// generatedTimeout limits each wait. It is long because the cases of a batch share the CPUs.
 const generatedTimeout = 2 * waitTimeout
 
 // generatedRun drives one case through the steps of its batch.
@@ -160,7 +160,7 @@ func (r *generatedRun) awaitProcesses() {
 	starts := r.journal().ofAttempt(r.attempt).ofKind("start")
 	began := time.Now()
 	r.eventually(generatedTimeout, "the processes end", func() string {
-		return missingUnless(!starts.anyAlive() || time.Since(began) > faultHold, "some are alive")
+		return missingUnless(!starts.anyAlive() || time.Since(began) > faultHold, "some processes are still running")
 	})
 }
 

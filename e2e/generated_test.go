@@ -24,7 +24,7 @@ var (
 // batchFaults repeat in this order. `make test` runs only the first.
 var batchFaults = []batchFault{{failover: true, outage: true}, {}, {failover: true}, {outage: true}}
 
-// generatedSuite is what all batches share.
+// generatedSuite holds the seed and the files that all batches share.
 type generatedSuite struct {
 	seed uint64
 	// dir holds the program, and a directory for each case.
@@ -52,7 +52,7 @@ func TestCoreGeneratedRuns(t *testing.T) {
 }
 
 func newGeneratedSuite(t *testing.T) *generatedSuite {
-	dir, err := os.MkdirTemp("/mnt", "gangd-generated-") // tenants have a /tmp of their own
+	dir, err := os.MkdirTemp("/mnt", "gangd-generated-") // not in /tmp, because each tenant has a private /tmp
 	must(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	must(t, os.Chmod(dir, 0o755))

@@ -9,8 +9,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// brokenNode cuts a node off from its peers only. It still reaches gangd, Nomad and Consul, and its idle lane makes
-// it the scheduler's first choice.
+// testBrokenNode cuts a node off from its peers only. It still reaches gangd, Nomad and Consul, and its idle lane
+// makes it the scheduler's first choice.
 func (c hostCluster) brokenNode() {
 	nodes := c.workers[:3]
 	template := c.templateOn("impatient", nodes, []string{"-join-timeout", "4s"})
@@ -33,7 +33,7 @@ func (c hostCluster) brokenNode() {
 	// The remaining gangs must succeed at their first attempt, so they use the default join timeout.
 	template = c.ddimOn(nodes...)
 	if next := c.await(c.submit(hostGang("next", template, size, 2, 0)), "success", hasSucceeded); next.Attempt != 1 {
-		c.t.Errorf("a gang failed after the node was set aside: %s", describe(next))
+		c.t.Errorf("a gang failed after the node was marked unhealthy: %s", describe(next))
 	}
 
 	c.restore()

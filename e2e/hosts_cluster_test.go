@@ -222,7 +222,7 @@ func (c hostCluster) restore() {
 			}
 		}
 	}
-	// TCP backs off for about as long as a cut has lasted.
+	// Allow extra time: after a network cut, TCP backs off for about as long as the cut has lasted.
 	c.poll(2*waitTimeout+*hostFault, "all nodes are ready", func() string {
 		var known struct{ Nodes []struct{ Name string } }
 		err := c.get("/v1/cluster", &known)
@@ -257,7 +257,7 @@ func (c hostCluster) powerOff(h *host) {
 	must(c.t, os.RemoveAll(filepath.Join(h.dir, "state")))
 }
 
-// roles returns the leader and the follower, and directs the test's requests to the follower.
+// findLeader returns the leader and the follower, and directs the test's requests to the follower.
 func (c hostCluster) roles() (leader, follower *host) {
 	c.t.Helper()
 	c.poll(waitTimeout, "an agent leads", func() string {

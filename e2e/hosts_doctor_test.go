@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// doctorReports runs gangd doctor against an agent until its findings contain the text.
+// awaitDoctorFinding runs gangd doctor against an agent until its findings contain the text.
 func (c hostCluster) doctorReports(agent *host, want string) {
 	c.t.Helper()
 	defer c.target.Store(c.target.Swap(agent))
@@ -31,13 +31,13 @@ func (c hostCluster) scriptJobs(filter string) (ids []string) {
 	return ids
 }
 
-// doctorPurgesLeftover cancels the script of a node that Nomad had marked disconnected.
-// Nomad may keep the job of such a lane pending for a year.
+// requireDoctorPurgesLeftover cancels the script of a node that Nomad had marked disconnected, and requires that
+// gangd doctor -fix removes its lane's job. Nomad may otherwise keep such a job pending for a year.
 func (c hostCluster) doctorPurgesLeftover(survivors []survivor, h *host) {
 	s := survivors[slices.IndexFunc(survivors, func(s survivor) bool { return s.Name() == "script-"+h.name })]
 	alive := fmt.Sprintf(`Status != "dead" and ID matches %q`, s.Members[0].Lane)
 	if jobs := c.scriptJobs(alive); len(jobs) != 1 {
-		c.t.Fatalf("the lane of %s has the jobs %v", s.ID, jobs)
+		c.t.Fatalf("the lane of %s has the jobs %v, want one", s.ID, jobs)
 	}
 	c.cancel(s.ID)
 	c.poll(waitTimeout, "the lane's job is dead or purged", func() string {
@@ -46,7 +46,7 @@ func (c hostCluster) doctorPurgesLeftover(survivors []survivor, h *host) {
 	})
 }
 
-// requireNoLeftovers requires that the leader itself purges the other pending lane jobs that nodesCutOff left.
+// requireNoLeftovers requires that the leader itself purges the other pending lane jobs that testNodesCutOff left.
 func (c hostCluster) requireNoLeftovers() {
 	c.poll(2*waitTimeout, "no stopped lane job is pending", func() string {
 		jobs := c.scriptJobs(`Stop == true and Status == "pending"`)

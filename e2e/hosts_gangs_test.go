@@ -100,6 +100,7 @@ type survivor struct {
 	ranks []int
 }
 
+// newSurvivor waits until all ranks of a gang run, and records their process IDs.
 func (c hostCluster) watch(s ganginfo.Status) survivor {
 	c.t.Helper()
 	var ranks []int
@@ -122,7 +123,7 @@ func (c hostCluster) startSurvivors() (all []survivor) {
 		file.WriteString(scriptGang("script-"+h.name, c.scriptOn("tick", []*host{h}, script), "gpus = 1"))
 	}
 	for id := range strings.FieldsSeq(string(c.submit(file.String()))) {
-		s := c.await(gang.ID(id), "it runs", func(s ganginfo.Status) bool { return isRunning(s) && c.progress(s) > 0 })
+		s := c.await(gang.ID(id), "first progress", func(s ganginfo.Status) bool { return isRunning(s) && c.progress(s) > 0 })
 		all = append(all, c.watch(s))
 	}
 	return all

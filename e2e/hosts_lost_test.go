@@ -18,13 +18,13 @@ import (
 const (
 	// interactiveLostAfter is the default lost_after of the interactive tier.
 	interactiveLostAfter = 15 * time.Second
-	// lostSteps is the number of one-second steps. It lets a cut-off attempt end after its successor's first saves,
-	// and well before its last.
+	// lostSteps is the number of one-second steps of the gangs in testLostNodes. With this many, a cut-off attempt
+	// ends after its successor's first saves, and well before the successor's last.
 	lostSteps = 30
 )
 
-// lostNodes loses three nodes at once. Each runs interactive one-node gangs, which only lost_after can move. All of
-// them resume on the fourth node.
+// testLostNodes loses three nodes at the same time. Each runs interactive one-node gangs, which only lost_after can
+// move. All of them resume on the fourth node.
 func (c hostCluster) lostNodes() {
 	off := c.workers[0]
 	cutOff := c.workers[1]
@@ -60,7 +60,7 @@ func (c hostCluster) lostNodes() {
 	published := c.resultFiles()
 	c.restore()
 	c.poll(waitTimeout, "the paused attempt is killed", func() string {
-		return missingUnless(len(rankPIDs(first[2])) == 0, "it has the processes %v", rankPIDs(first[2]))
+		return missingUnless(len(rankPIDs(first[2])) == 0, "the attempt still has the processes %v", rankPIDs(first[2]))
 	})
 	c.requireOneWriterAtATime(first[2].ID)
 	c.cancelGangs()
@@ -123,14 +123,14 @@ func (c hostCluster) requireResult(id gang.ID, attempt int, want string) {
 	}
 }
 
-// outlivesCutOffAttempt lets the cut-off first attempt run to its end with access to the blob store, and requires
+// testOutlivesCutOffAttempt lets the cut-off first attempt run to its end with access to the blob store, and requires
 // that it does not affect its successors.
 func (c hostCluster) outlivesCutOffAttempt(h *host, id gang.ID, want string) {
 	first := c.await(id, "a checkpoint", hasCheckpoint)
 	reaches := func(step int) {
 		c.t.Helper()
 		line := fmt.Sprintf("attempt 1: step %d of", step)
-		c.poll(waitTimeout, "the cut-off attempt runs on", func() string {
+		c.poll(waitTimeout, "the cut-off attempt keeps running", func() string {
 			log := c.rankLog(first)
 			return missingUnless(strings.Contains(log, line), "its log lacks %q:\n%s", line, log)
 		})

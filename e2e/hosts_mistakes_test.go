@@ -11,8 +11,9 @@ import (
 // mistakeDuration is how long the operator takes to act on an agent's advice.
 const mistakeDuration = 5 * time.Second
 
-// mistypedPrefix restarts the follower with another consul.prefix. That agent finds the lock free under its prefix,
-// sees the real leader's lanes in Nomad, and is listed in the catalog from which nodes choose an agent.
+// testMistypedPrefix restarts the follower with a different consul.prefix. That agent finds the lock free under its
+// prefix, sees the real leader's lanes in Nomad, and is listed in the catalog from which nodes choose an agent. It
+// must not harm the running gangs.
 func (c hostCluster) mistypedPrefix() {
 	survivors := c.startSurvivors()
 	leader, follower := c.roles()
@@ -36,7 +37,7 @@ func (c hostCluster) mistypedPrefix() {
 	c.requireUnharmed(survivors)
 }
 
-// emptyConsul replaces the Consul server, and restores its snapshot only after an agent has found it empty.
+// testEmptyConsul replaces the Consul server, and restores its snapshot only after an agent has found it empty.
 func (c hostCluster) emptyConsul() {
 	survivors := c.startSurvivors()
 	snapshot := filepath.Join(c.t.TempDir(), "backup.snap")
@@ -60,7 +61,7 @@ func (c hostCluster) expectAdvice(text string, agents ...*host) (wait func()) {
 	}
 	return func() {
 		c.t.Helper()
-		c.poll(waitTimeout, "the waiting agent says what to do", func() string {
+		c.poll(waitTimeout, "an agent logs advice", func() string {
 			for _, h := range agents {
 				for line := range strings.Lines(c.readText(h.logFile("gangd"))[read[h]:]) {
 					if strings.Contains(line, text) && (strings.Contains(line, "[WARN]") || strings.Contains(line, "[ERROR]")) {

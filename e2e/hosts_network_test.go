@@ -209,8 +209,8 @@ func (h *host) heal(t testing.TB) {
 	h.run(t, "add table ip faults\ndelete table ip faults\n", "nft", "-f", "-")
 }
 
-// exceptGossip is the filter for all packets but Consul's gossip. A node without gossip declares the
-// server dead, and the agents' Consul clients believe it, which adds an outage at a random time.
+// exceptGossip is the filter for all packets but Consul's gossip. Without gossip, a node would declare the server
+// dead. The agents' Consul clients would believe that, which would add an outage at a random time.
 var exceptGossip = fmt.Sprintf("th sport != %[1]d th dport != %[1]d", consulGossipPort)
 
 // tcpPort returns the filters for the connections to a port.
@@ -262,7 +262,7 @@ func dialIn(ctx context.Context, namespace, address string) (net.Conn, error) {
 	}
 	defer func() {
 		if err := unix.Setns(int(own.Fd()), unix.CLONE_NEWNET); err != nil {
-			panic(err) // other tests would run on this thread
+			panic(err) // other tests would run on this thread, in the wrong namespace
 		}
 	}()
 	return new(net.Dialer).DialContext(ctx, "tcp", address)

@@ -40,7 +40,7 @@ videos {
 }
 `
 
-// longOutage stops all agents while two PyTorch gangs train, a video renders and a gang appends to a shared file.
+// testLongOutage stops all agents while two PyTorch gangs train, a video renders and a gang appends to a shared file.
 func (c hostCluster) longOutage() {
 	finishPausedTraining := c.startPausedTraining()
 	training := c.watch(c.await(c.submitOutageTraining(), "a checkpoint", hasCheckpoint))
@@ -57,7 +57,7 @@ func (c hostCluster) longOutage() {
 				rendering = c.status(s.ID)
 			}
 		}
-		return missingUnless(isRunning(rendering), "it is %s", viewer.video(video.ID).Stage)
+		return missingUnless(isRunning(rendering), "the video is %s", viewer.video(video.ID).Stage)
 	})
 
 	stepBefore := c.lastSavedStep(training.Status)

@@ -17,7 +17,7 @@ func startFaultTimer() (wait func()) {
 	return func() { time.Sleep(time.Until(end)) }
 }
 
-// nodesCutOff injects a different fault into each of three nodes.
+// testNodesCutOff injects a different fault into each of three nodes.
 func (c hostCluster) nodesCutOff() {
 	withoutAgents := c.workers[0]
 	withoutNomad := c.workers[2]
@@ -46,7 +46,7 @@ func (c hostCluster) nodesCutOff() {
 			if status == nomadapi.NodeStatusDown {
 				c.t.Errorf("%s is down, so Nomad has given up its lanes", h.name)
 			}
-			return missingUnless(status != nomadapi.NodeStatusReady, "it is ready")
+			return missingUnless(status != nomadapi.NodeStatusReady, "the node is still ready")
 		})
 	}
 
@@ -66,7 +66,7 @@ func (c hostCluster) awaitReportedAllocations() {
 	c.poll(waitTimeout, "no allocation is pending", func() string {
 		pending, _, err := c.nomad.Allocations().List(&nomadapi.QueryOptions{Filter: `ClientStatus == "pending" and DesiredStatus == "run"`})
 		must(c.t, err)
-		return missingUnless(len(pending) == 0, "%d are", len(pending))
+		return missingUnless(len(pending) == 0, "%d allocations are pending", len(pending))
 	})
 }
 
@@ -74,7 +74,7 @@ func (c hostCluster) awaitNodeState(h *host, want string) {
 	c.t.Helper()
 	c.poll(waitTimeout, fmt.Sprintf("%s is %s", h.name, want), func() string {
 		n := c.node(h.name)
-		return missingUnless(n.State == want, "it is %s: %s", n.State, n.Why)
+		return missingUnless(n.State == want, "the node is %s: %s", n.State, n.Why)
 	})
 }
 
@@ -99,12 +99,12 @@ func (c hostCluster) agentsStopped() {
 	c.requireUnharmed(survivors)
 	c.finishWriter(writer)
 	if s := c.awaitWrite(locking.ID, "2"); s.Failures != 0 || !strings.Contains(s.Attempts[0].Why, ".lock could block") {
-		c.t.Errorf("want a free requeue that names the lock: %s", describe(s))
+		c.t.Errorf("want a requeue that spends no retry and names the lock: %s", describe(s))
 	}
 }
 
-// leaderCutFromConsul blocks the leader's RPCs to the Consul server. Its local Consul agent, gossip and its links to
-// the nodes keep working.
+// testLeaderCutFromConsul blocks the leader's RPCs to the Consul server. Its local Consul agent, gossip and its links
+// to the nodes keep working.
 func (c hostCluster) leaderCutFromConsul() {
 	survivors := c.startSurvivors()
 	leader, follower := c.roles()

@@ -26,7 +26,7 @@ func (c hostCluster) unmountStore(h *host) (mount func()) {
 	})
 }
 
-// unmountedStore unmounts the store on a node whose gang has to resume, and on a follower that restarts.
+// testUnmountedStore unmounts the store on a node whose gang has to resume, and on a follower that restarts.
 func (c hostCluster) unmountedStore() {
 	leader, follower := c.roles()
 	c.target.Store(leader)
@@ -64,7 +64,7 @@ func (c hostCluster) unmountedStore() {
 	mountFollower()
 	resumed := c.await(id, "a new checkpoint", func(s ganginfo.Status) bool { return len(s.Saved) == 0 || s.Saved[0].Attempt > 1 })
 	if resumed.Attempt != 2 || c.progress(resumed) <= c.progress(waiting) {
-		c.t.Errorf("after step %d was saved: %s", c.progress(waiting), describe(resumed))
+		c.t.Errorf("want a second attempt that resumes after step %d: %s", c.progress(waiting), describe(resumed))
 	}
 	c.awaitNodeState(node, client.NodeReady)
 	c.awaitFindings(false, "not mounted")

@@ -62,7 +62,8 @@ func (c hostCluster) finishWriter(writer ganginfo.Status) {
 func (c hostCluster) neverWritesTwice(h *host, id, locking gang.ID) {
 	first := c.awaitWrite(id, "1")
 	c.awaitWrite(locking, "1")
-	// Otherwise one late heartbeat of the spare node would make four silent nodes, which delays every loss.
+	// Make the node ineligible first. Otherwise one late heartbeat of the spare node would make four nodes silent at
+	// the same time, and the leader would then wait longer before declaring any of them lost.
 	c.makeIneligible(h)
 	c.isolate(h)
 	if s := c.awaitWrite(id, "22222"); s.OutputWarning != "" {

@@ -65,7 +65,8 @@ func stackedLayers(t testing.TB) (layers []v1.Layer) {
 	return layers
 }
 
-// checkStackedLayers has both members compare their files with the result of running the layers' commands in a plain directory.
+// checkStackedLayers makes both members compare their files with the result of running the layers' commands in a
+// plain directory.
 func (c *testCluster) checkStackedLayers(image string) {
 	script := "umask 022\n"
 	for _, change := range stackChanges() {

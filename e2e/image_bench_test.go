@@ -204,9 +204,9 @@ func cpuSeconds(all []process, pid int) (seconds float64) {
 	const ticksPerSecond = 100 // USER_HZ
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
-		return 0 // it has just ended
+		return 0 // the process has just ended
 	}
-	// utime, stime, cutime and cstime of proc_pid_stat(5)
+	// Sum the fields utime, stime, cutime and cstime of proc_pid_stat(5).
 	for _, field := range strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))[11:15] {
 		ticks, _ := strconv.ParseFloat(field, 64)
 		seconds += ticks / ticksPerSecond

@@ -23,14 +23,16 @@ Description: training program
 useradd --system --user-group trainer
 chown -R trainer:trainer /usr/share/trainer
 `
-	// installAndTrain's format argument is the duration of a step, in seconds.
+	// installAndTrain is a script that installs and runs the trainer. Its format argument is the duration of a step,
+	// in seconds.
 	installAndTrain = `apt-get install -y "$GANGD_FILES_DIR/trainer.deb"
 test "$(id -u) $(stat -c %%U:%%G /usr/share/trainer/train.py)" = "0 trainer:trainer"
 OMP_NUM_THREADS=1 exec python -u /usr/share/trainer/train.py --steps=200 --step-seconds=%g --format=rank0 \
 	--checkpoint-dir="$GANGD_CHECKPOINT_DIR" --output-dir="$GANGD_OUTPUT_DIR"`
 )
 
-// installsTrainsAndResumes preempts a job that installs its DDP program as root, and compares its model with an undisturbed run's.
+// testInstallTrainAndResume preempts a job that installs its DDP program as root, and compares its model with an
+// undisturbed run's.
 func (c *testCluster) installsTrainsAndResumes(image string) {
 	source := c.t.TempDir()
 	must(c.t, os.CopyFS(source, fstest.MapFS{

@@ -89,7 +89,7 @@ func (r *tokenRegistry) push(repository, tag string) string {
 	return r.host + "/" + repository + ":" + tag
 }
 
-// grantedCredentials pulls a private image with the agent's credential helper, whose token changes.
+// testGrantedCredentials pulls a private image with the agent's credential helper, whose token changes.
 func grantedCredentials(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	c.run("nomad", "job", "run", "-detach", "jobspecs/jobspec/jobspec.nomad.hcl")
@@ -99,7 +99,7 @@ func grantedCredentials(t *testing.T, c *testCluster) {
 	granted, other := c.tenant("granted"), c.tenant("not-granted")
 	succeeds := func(args ...string) gang.ID {
 		words := strings.Fields(granted.run("gangd", args...))
-		id := gang.ID(words[len(words)-1]) // after any notes
+		id := gang.ID(words[len(words)-1]) // the ID follows any notes
 		c.awaitState(id, 2*waitTimeout, gang.Succeeded)
 		wantOutput(t, granted.run("gangd", "logs", string(id)), "running 1")
 		return id

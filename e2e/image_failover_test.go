@@ -18,7 +18,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// importAcrossFailover kills the leader while a submission waits for the second of two layers.
+// testImportAcrossFailover kills the leader while a submission waits for the second of two layers.
 func importAcrossFailover(t *testing.T, c *testCluster) {
 	if os.Geteuid() != 0 && os.Getenv("CI") == "" {
 		t.Skip("images need root")
@@ -69,7 +69,7 @@ func importAcrossFailover(t *testing.T, c *testCluster) {
 	must(t, submit.Start())
 	c.eventually(waitTimeout, "submit reports the stalled import", func() string {
 		if text := c.readFile(progress.Name()); !stalled.Load() || !strings.Contains(text, "team/app") {
-			return fmt.Sprintf("it printed %q", text)
+			return fmt.Sprintf("submit printed %q", text)
 		}
 		return ""
 	})

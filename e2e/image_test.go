@@ -115,7 +115,7 @@ func (c *testCluster) registerImageTemplate(id, image, config string) {
 	c.run("nomad", "job", "run", path)
 }
 
-// containerImages runs gangs from an OCI image on one node, and preempts them.
+// testContainerImages runs gangs from an OCI image on one node, and preempts them.
 func containerImages(t *testing.T, c *testCluster) {
 	if os.Geteuid() != 0 && os.Getenv("CI") == "" {
 		t.Skip("images need root")
@@ -125,10 +125,10 @@ func containerImages(t *testing.T, c *testCluster) {
 	image := origin.Listener.Addr().String() + "/team/runner:1"
 	pushImage(t, image, imageLayer(t, "sh", "cat", "sleep", "touch", filepath.Join(c.root, ".bin/gangd-ddim")))
 	if out, _ := c.tryRun("gangd", "model", "pull", image+"0"); !strings.Contains(out, "not found") {
-		t.Errorf("pull of a missing tag: %s", out)
+		t.Errorf("pull of a missing tag printed %s, want \"not found\"", out)
 	}
 	c.run("gangd", "model", "pull", image)
-	origin.Close() // nothing needs it from here on
+	origin.Close() // the gangs must run without the registry
 
 	script := c.startImageScript(image)
 	c.registerImageTemplate("boxed", image, `command = "/bin/gangd-ddim"
@@ -138,7 +138,7 @@ func containerImages(t *testing.T, c *testCluster) {
 	c.awaitFirstStep(runner)
 	containers := c.confinedContainers(3)
 	if out, _ := c.tryRun("gangd", "model", "remove", "-all", "image:"+image); !strings.Contains(out, "in use") {
-		t.Errorf("removal of an image in use: %s", out)
+		t.Errorf("removal of an image in use printed %s, want a refusal", out)
 	}
 
 	c.awaitState(c.submitForTest(gangFile("urgent", shape(8, 8, `tier = "interactive"`), small+"steps = 2")), waitTimeout, gang.Succeeded)
@@ -180,7 +180,7 @@ func (c *testCluster) startImageScript(image string) gang.ID {
 func (c *testCluster) awaitFirstAttemptLog(id gang.ID, text string) {
 	c.eventually(waitTimeout, "the log has "+text, func() string {
 		if out, _ := c.tryRun("gangd", "logs", "-attempt", "1", string(id)); !strings.Contains(out, text) {
-			return "it is: " + out
+			return "the log is: " + out
 		}
 		return ""
 	})
@@ -192,7 +192,7 @@ func (c *testCluster) containerProcesses() []process {
 	})
 }
 
-// confinedContainers checks that containers stay in their lanes' cgroups and networks.
+// requireConfinedContainers checks that containers stay in their lanes' cgroups and networks, and returns their processes.
 func (c *testCluster) confinedContainers(atLeast int) []process {
 	inside := c.containerProcesses()
 	if len(inside) < atLeast {

@@ -17,10 +17,10 @@ import (
 )
 
 var inputScenarios = []scenario{
-	{"what cannot be read is told with its place, and changes nothing", (*testCluster).rejectsInvalidHCL},
-	{"what cannot be is refused, by the CLI and by HTTP in the same words", (*testCluster).refusesImpossibleGangs},
-	{"a job that is no template is refused with what to change", (*testCluster).refusesInvalidTemplate},
-	{"a template that is changed leaves running gangs alone", (*testCluster).changedTemplate},
+	{"invalid HCL is reported with its position, and changes nothing", (*testCluster).rejectsInvalidHCL},
+	{"an impossible gang is refused with the same message by the CLI and by HTTP", (*testCluster).refusesImpossibleGangs},
+	{"an invalid template is refused with advice", (*testCluster).refusesInvalidTemplate},
+	{"a template change does not affect running gangs", (*testCluster).changedTemplate},
 }
 
 // httpResult is the outcome of an HTTP request.
@@ -47,7 +47,7 @@ func (c *testCluster) acceptedID(a httpResult) gang.ID {
 	must(c.t, a.err)
 	var out client.Gangs
 	if err := json.Unmarshal(a.body, &out); err != nil || a.status != http.StatusCreated || len(out.Gangs) != 1 {
-		c.t.Fatalf("the submission was answered with %d: %s", a.status, a.body)
+		c.t.Fatalf("the submission returned %d, want 201 and one gang: %s", a.status, a.body)
 	}
 	return gang.ID(out.Gangs[0].ID)
 }
@@ -78,12 +78,12 @@ func (c *testCluster) contains(out string, words ...string) {
 	c.t.Helper()
 	for _, want := range words {
 		if !strings.Contains(out, want) {
-			c.t.Errorf("it does not say %q:\n%s", want, out)
+			c.t.Errorf("the output lacks %q:\n%s", want, out)
 		}
 	}
 }
 
-// write creates a file in the cluster's directory, and returns its path.
+// writeFile creates a file in the cluster's directory, and returns its path.
 func (c *testCluster) write(name, text string) string {
 	c.t.Helper()
 	path := filepath.Join(c.dir, name)
@@ -103,7 +103,7 @@ func (c *testCluster) rejectsInvalidHCL() {
 	before := c.gangCount()
 	for _, bad := range []struct {
 		text  string
-		words []string // the first follows the file's name
+		words []string // expected in the error; the first one directly follows the file's name
 	}{
 		{"gang \"good\" {\n  template = \"ddim\"\n  gpus = 1\n}\ngang \"sea\" {\n  template = \"ddim\"\n  gpus = \"many\"\n}\n",
 			[]string{`:7: Invalid gpus (in gang "sea")`, `  7 |   gpus = "many"`, "^^^^^^", "number"}},
@@ -116,7 +116,7 @@ func (c *testCluster) rejectsInvalidHCL() {
 		a := c.post("/v1/gangs", bad.text)
 		code, message := c.errorOf(a)
 		if a.status != http.StatusBadRequest || code != client.CodeUnreadable {
-			c.t.Errorf("HTTP answers %d, %s", a.status, code)
+			c.t.Errorf("got HTTP status %d and code %s, want 400 and CodeUnreadable", a.status, code)
 		}
 		c.contains(message, strings.Replace(bad.words[0], file, "request", 1))
 		c.contains(message, bad.words[1:]...)
@@ -124,7 +124,7 @@ func (c *testCluster) rejectsInvalidHCL() {
 	file := c.write("unreadable-agent.hcl", "http {\n  address = 4750\n}\n")
 	c.contains(c.requireExit(2, "gangd", "agent", "-config", file), file+":2: ", "  2 |   address = 4750", "^^^^")
 	if after := c.gangCount(); after != before {
-		c.t.Errorf("gangd knows %d gangs, and knew %d", after, before)
+		c.t.Errorf("gangd has %d gangs, want %d as before", after, before)
 	}
 }
 
@@ -144,7 +144,7 @@ func (c *testCluster) refusesImpossibleGangs() {
 		a := c.post("/v1/gangs", bad.text)
 		code, message := c.errorOf(a)
 		if a.status != http.StatusUnprocessableEntity || code != client.CodeRefused {
-			c.t.Errorf("HTTP answers %d, %s", a.status, code)
+			c.t.Errorf("got HTTP status %d and code %s, want 422 and CodeRefused", a.status, code)
 		}
 		c.contains(message, bad.words)
 	}
@@ -152,7 +152,7 @@ func (c *testCluster) refusesImpossibleGangs() {
 	both := gangFile("good", shape(8, 8), brief) + gangFile("large", shape(40, 8), brief)
 	c.requireExit(1, "gangd", "submit", "-detach", c.write("both.hcl", both))
 	if after := c.gangCount(); after != before {
-		c.t.Errorf("gangd knows %d gangs, and knew %d", after, before)
+		c.t.Errorf("gangd has %d gangs, want %d as before", after, before)
 	}
 }
 
@@ -168,11 +168,11 @@ func (c *testCluster) refusesInvalidTemplate() {
 	a := c.post("/v1/gangs", file)
 	_, message := c.errorOf(a)
 	if a.status != http.StatusUnprocessableEntity {
-		c.t.Errorf("HTTP answers %d", a.status)
+		c.t.Errorf("got HTTP status %d, want 422", a.status)
 	}
 	c.contains(message, words...)
 	if after := c.gangCount(); after != before {
-		c.t.Errorf("gangd knows %d gangs, and knew %d", after, before)
+		c.t.Errorf("gangd has %d gangs, want %d as before", after, before)
 	}
 }
 
@@ -193,9 +193,9 @@ func (c *testCluster) changedTemplate() {
 	}
 	c.run("gangd", "cancel", string(changed))
 	var after ganginfo.Status
-	c.eventually(waitTimeout, "the old gang makes another step", func() string {
+	c.eventually(waitTimeout, "the old gang completes another step", func() string {
 		after = c.awaitFirstStep(old)
-		return missingUnless(after.Progress.Step > before.Progress.Step, "it is at step %d", after.Progress.Step)
+		return missingUnless(after.Progress.Step > before.Progress.Step, "the gang is at step %d", after.Progress.Step)
 	})
 	if still := c.ranks(after); fmt.Sprint(pidsOf(still)) != fmt.Sprint(pidsOf(ranks)) || after.Attempt != 1 {
 		c.t.Errorf("when the template changed, ranks %v had done step %d; now, in attempt %d, ranks %v have done step %d",

@@ -52,7 +52,7 @@ func TestCoreInstall(t *testing.T) {
 
 	out, err := i.asUser("gangd", "dev", "-base-port", fmt.Sprint(installPort)).CombinedOutput()
 	if err == nil || !bytes.Contains(out, []byte("-base-port")) {
-		t.Errorf("a second cluster on the same ports: %v\n%s", err, out)
+		t.Errorf("a second cluster on the same ports: got %v, want an error that suggests -base-port\n%s", err, out)
 	}
 
 	// Ctrl-C signals the process group. The lanes are still warm, so keepers and ranks are running.

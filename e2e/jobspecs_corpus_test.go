@@ -28,7 +28,7 @@ const (
 	printWorkerVariables = "env | grep -E '^(RANK=|WORLD_SIZE=|LOCAL_|ROLE_|TORCHELASTIC_|PET_)' | sort"
 )
 
-// comparedJobs is the corpus of agreesWithNomad. Each script prints only output that is the same in every run under Nomad.
+// comparedJobs is the corpus of testAgreesWithNomad. Each script prints only output that is the same in every run under Nomad.
 var comparedJobs = []comparedJob{
 	// Stopping and restarting.
 	{name: "kill-timeout-long", outcome: gang.Cancelled, task: "kill_signal = \"SIGINT\"\nkill_timeout = \"20s\"",

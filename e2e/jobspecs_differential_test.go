@@ -36,8 +36,8 @@ type comparedJob struct {
 	meta string
 	// outcome is the outcome under Nomad, "succeeded" by default. A "cancelled" job is stopped once it has printed "ready".
 	outcome gang.State
-	// The results must be equal, unless refusal or note is set. submit must then print the refusal, or validate must
-	// print the note and the results must differ.
+	// By default, the results under Nomad and gangd must be equal. If refusal is set, gangd submit must refuse the
+	// job with that text. If note is set, the results must differ, and gangd validate must print that text.
 	refusal, note string
 }
 
@@ -73,8 +73,8 @@ func (j comparedJob) hcl(device string) string {
 // jobResult is what a user can see of a finished job.
 type jobResult struct {
 	Outcome gang.State
-	Output  map[string][]string // lines, by allocation index and stream
-	Files   map[string]string   // of alloc/data, by path
+	Output  map[string][]string // lines, keyed by allocation index and stream
+	Files   map[string]string   // the mode and content of each file in alloc/data, keyed by path
 }
 
 func newJobResult() jobResult {
@@ -105,8 +105,8 @@ func (r jobResult) addFiles(t testing.TB, dir string) {
 	}))
 }
 
-// agreesWithNomad is the differential test: plain Nomad defines the expected result of every job in the corpus. Each
-// gang runs in lanes in which another gang has just left files.
+// testAgreesWithNomad is the differential test: plain Nomad defines the expected result of every job in the corpus.
+// Each gang runs in lanes in which another gang has just left files.
 func agreesWithNomad(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	c.run("nomad", "job", "run", "-detach", "-var", `volumes=["data"]`, "jobspecs/jobspec/jobspec.nomad.hcl")

@@ -27,7 +27,8 @@ printf 'root:x:0:0::/root:/bin/sh\n_apt:x:42:65534::/:\napp:x:1000:1000::/home/a
 printf 'root:x:0:\napp:x:1000:\n' >etc/group
 tar c .`
 
-// dockerJob's format arguments are the user, image, script, volumes, username and password.
+// dockerJob is a job for Nomad's Docker driver. Its format arguments are the user, image, script, volumes, username
+// and password.
 const dockerJob = `
 job "habits" {
   type = "batch"
@@ -55,7 +56,7 @@ job "habits" {
   }
 }`
 
-// dockerIdioms runs, for two tenants, common patterns of jobs that were written for Nomad's Docker driver.
+// testDockerIdioms runs, for two tenants, common patterns of jobs that were written for Nomad's Docker driver.
 func dockerIdioms(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	c.run("nomad", "job", "run", "-detach", "jobspecs/jobspec/jobspec.nomad.hcl")
@@ -77,7 +78,7 @@ func dockerIdioms(t *testing.T, c *testCluster) {
 		as.env = append(as.env, "PATH="+c.bin+":"+os.Getenv("PATH"))
 		job := fmt.Sprintf(dockerJob, user, image, script, gang.Encode(append(volumes, "/tmp:/out")), origin.username, origin.password)
 		words := strings.Fields(as.run("gangd", "submit", "-detach", c.write("habits.nomad.hcl", job)))
-		return gang.ID(words[len(words)-1]) // after any notes
+		return gang.ID(words[len(words)-1]) // the ID follows any notes
 	}
 
 	root := submit(first, "root", `apt-get install -y /tmp/hello.deb

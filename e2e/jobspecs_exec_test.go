@@ -29,13 +29,13 @@ func (c *testCluster) execCommand(stdin io.Reader, args ...string) *exec.Cmd {
 func (c *testCluster) awaitMarked(mark string, n int) {
 	c.eventually(waitTimeout, fmt.Sprintf("%d processes are marked %s", n, mark), func() string {
 		if found := slices.DeleteFunc(processes(), func(p process) bool { return p.getenv("EXEC_MARK") != mark }); len(found) != n {
-			return fmt.Sprintf("there are %d", len(found))
+			return fmt.Sprintf("found %d processes", len(found))
 		}
 		return ""
 	})
 }
 
-// execInLanes runs a tenant's commands beside the ranks of a gang on two nodes.
+// testExecInLanes runs a tenant's commands beside the ranks of a gang on two nodes.
 func execInLanes(t *testing.T, c *testCluster) {
 	c.sleepingTemplate("exec")
 	owner := c.tenant("debugger")
@@ -49,7 +49,7 @@ func execInLanes(t *testing.T, c *testCluster) {
 		var stderr strings.Builder
 		cmd.Stderr = &stderr
 		if out, _ := cmd.Output(); string(out) != input || stderr.String() != "gangd-debugger rank 1\n" || cmd.ProcessState.ExitCode() != 127 {
-			t.Errorf("agent %d: %v, %d of %d bytes, and %q", agent, cmd.ProcessState, len(out), len(input), &stderr)
+			t.Errorf("exec through agent %d: got %v, %d of %d bytes on stdout, and stderr %q; want exit code 127, all input echoed, and the user and rank", agent, cmd.ProcessState, len(out), len(input), &stderr)
 		}
 	}
 	terminal, err := pty.StartWithSize(owner.execCommand(nil, id, "--", "sh", "-i"), &pty.Winsize{Rows: 31, Cols: 97})
@@ -81,12 +81,12 @@ func execInLanes(t *testing.T, c *testCluster) {
 	must(t, last.Start())
 	c.awaitMarked(id, 1)
 	if s := c.status(gang.ID(id)); s.State != gang.Running || s.Attempt != 1 {
-		t.Errorf("after the sessions, the gang is %s in attempt %d", s.State, s.Attempt)
+		t.Errorf("after the sessions, the gang is %s in attempt %d, want it running in attempt 1", s.State, s.Attempt)
 	}
 	owner.run("gangd", "cancel", id, reusable)
 	_ = last.Wait()
 	if last.ProcessState.ExitCode() != 1 {
-		t.Errorf("after a cancel, the session ended with %v", last.ProcessState)
+		t.Errorf("after a cancel, the session ended with %v, want exit code 1", last.ProcessState)
 	}
 	c.awaitMarked(id, 0)
 	c.awaitState(gang.ID(id), waitTimeout, gang.Cancelled)

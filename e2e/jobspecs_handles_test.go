@@ -117,7 +117,7 @@ func handlesSubmitGangs(t *testing.T, c *testCluster) {
 	user.awaitAllocStatus("sea", "succeeded", "= complete")
 	c.eventually(waitTimeout, "the followed log has the ranks' output", func() string {
 		logs := c.readFile(followed)
-		return missingUnless(strings.Contains(logs, "step 30 of 30"), "it is:\n%s", logs)
+		return missingUnless(strings.Contains(logs, "step 30 of 30"), "the log is:\n%s", logs)
 	})
 	if gangs := c.run("gangd", "status", "-tenant", "nomads"); strings.Count(gangs, "sweep-") != 1 || !strings.Contains(gangs, "cancelled") {
 		t.Errorf("want one cancelled gang of the stopped job:\n%s", gangs)

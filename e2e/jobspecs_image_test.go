@@ -79,7 +79,7 @@ until [ -e "$GANGD_CHECKPOINT_DIR/state" ]; do sleep 0.1; done
 echo "args=$* dir=$PWD home=$HOME path=$PATH env=$A,$B secret=${#S} file=$(cat "$GANGD_FILES_DIR/note") gpu=${NVIDIA_VISIBLE_DEVICES%%-*}"
 `
 
-// gangImages runs a tenant's private image as that tenant.
+// testGangImages runs a tenant's private image as that tenant.
 func gangImages(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	job, err := os.ReadFile(filepath.Join(c.root, "jobspecs/custom/custom.nomad.hcl"))
@@ -111,10 +111,10 @@ func gangImages(t *testing.T, c *testCluster) {
 		t.Error("the password is stored")
 	}
 	if out, err := c.runWithToken(other.name, "submit", c.write("other.hcl", "gang \"other\" {"+attributes+"}")); err == nil || !strings.Contains(out+err.Error(), "set image_auth") {
-		t.Errorf("another tenant's submission: %s, %v", out, err)
+		t.Errorf("another tenant's submission: got %s, %v; want a refusal that asks for image_auth", out, err)
 	}
 	if own, foreign := owner.run("model", "list"), other.run("model", "list"); !strings.Contains(own, "team/app") || strings.Contains(foreign, "team/app") {
-		t.Errorf("the owner lists:\n%s\nanother tenant lists:\n%s", own, foreign)
+		t.Errorf("want the image listed only for its owner; the owner lists:\n%s\nanother tenant lists:\n%s", own, foreign)
 	}
 	c.awaitState(gang.ID(id), 2*waitTimeout, gang.Succeeded)
 	wantOutput(t, owner.run("logs", id), "args=from cmd dir=/workspace home=/root path=/bin env=$image,gang secret=5 file=uploaded gpu=GPU")

@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// launchersMatchNomad runs each multi-GPU launcher under plain Nomad and as a gang, and requires the same workers.
+// testLaunchersMatchNomad runs each multi-GPU launcher under plain Nomad and as a gang, and requires the same workers.
 func launchersMatchNomad(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	user := c.tenant("launchers")

@@ -30,7 +30,7 @@ programs=$(ls "$0"/mpirun "$0"/prte{,d,run})
 files=$(realpath -s $programs $(ldd $programs allreduce | grep -o '[[:space:]]/[^ ]*') | sort -u)
 tar ch --hard-dereference $files $(realpath -qse "$0"/../share/{openmpi,pmix,prte})`
 
-// mpiRunsAcrossLanes runs the example in jobspecs/mpi as a tenant, on the host and as root in an image.
+// testMPIAcrossLanes runs the example in jobspecs/mpi as a tenant, on the host and as root in an image.
 func mpiRunsAcrossLanes(t *testing.T, c *testCluster) {
 	bin := mpiDir(t)
 	dir := t.TempDir()
@@ -49,12 +49,12 @@ func mpiRunsAcrossLanes(t *testing.T, c *testCluster) {
 	example, err := os.ReadFile(filepath.Join(dir, "allreduce.gang.hcl"))
 	must(t, err)
 	submit := func(args string) gang.ID {
-		// UCX and libfabric would open every network interface.
+		// Disable UCX and libfabric, which would open every network interface.
 		more := args + "\ninfra_retries = 0\n" + `env = { OMPI_MCA_pml = "ob1", OMPI_MCA_btl = "self,sm,tcp", OMPI_MCA_osc = "^ucx", OMPI_MCA_coll = "^ucc" }`
 		file := filepath.Join(dir, "test.gang.hcl")
 		must(t, os.WriteFile(file, []byte(strings.Replace(string(example), `["./allreduce"]`, more, 1)), 0o644))
 		words := strings.Fields(tenant.run("gangd", "submit", "-detach", file))
-		return gang.ID(words[len(words)-1]) // after any progress
+		return gang.ID(words[len(words)-1]) // the ID follows any progress output
 	}
 
 	pack := exec.Command("bash", "-ec", mpiLayer, bin)
@@ -84,8 +84,8 @@ func mpiRunsAcrossLanes(t *testing.T, c *testCluster) {
 	}
 	c.run("gangd", "model", "remove", "-all", "tenant-image:mpi-user:"+strings.TrimSuffix(image, ":1"))
 
-	// PyTorch would bind all workers to the GPU that an inherited LOCAL_RANK names. Each worker
-	// also joins the others, because mpirun may hang if workers exit before all have started.
+	// The workers must not inherit LOCAL_RANK, or PyTorch would bind them all to the GPU that it names. Each worker
+	// also runs allreduce, because mpirun may hang if workers exit before all have started.
 	id := submit(`["sh", "-c", "echo worker $OMPI_COMM_WORLD_RANK has local rank [$LOCAL_RANK]; exec ./allreduce"]`)
 	c.awaitState(id, waitTimeout, gang.Succeeded)
 	wantOutput(t, tenant.run("gangd", "logs", string(id)), "worker 1 has local rank []", "worker 3 has local rank []")

@@ -39,10 +39,10 @@ func cancelledJobKeepsItsOutput(t *testing.T, c *testCluster) {
 	user := c.tenant("output-user")
 	user.env = append(user.env, "PATH="+c.bin+":"+os.Getenv("PATH"))
 	words := strings.Fields(user.run("gangd", "submit", "-detach", c.write("output.nomad.hcl", outputJob)))
-	id := gang.ID(words[len(words)-1]) // after any notes
+	id := gang.ID(words[len(words)-1]) // the ID follows any notes
 	c.awaitFirstAttemptLog(id, "member 1 has written")
 	c.eventually(waitTimeout, "member 0 has succeeded", func() string {
-		return missingUnless(c.blobs(gang.ResultPrefix(id)+"partial") > 0, "it has uploaded nothing")
+		return missingUnless(c.blobs(gang.ResultPrefix(id)+"partial") > 0, "the member has uploaded nothing")
 	})
 
 	user.run("gangd", "cancel", string(id))

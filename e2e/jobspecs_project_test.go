@@ -14,7 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// projectJob's format arguments are the driver and further config attributes.
+// projectJob is a job that uploads a project. Its format arguments are the driver and further config attributes.
 const projectJob = `
 job "project" {
   type = "batch"
@@ -61,7 +61,7 @@ echo "in $start:" *.txt $(sh local/run.sh) $(cat local/own data/data)
 test "$start" != alloc # this job leaves partial output
 `
 
-// projectsRunAsTenant starts an uploaded project under each kind of driver.
+// testProjectsRunAsTenant starts an uploaded project under each kind of driver.
 func projectsRunAsTenant(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	c.run("nomad", "job", "run", "-detach", "-var", `volumes=["data"]`, "-var", "program="+torchPython(t), "jobspecs/jobspec/jobspec.nomad.hcl")

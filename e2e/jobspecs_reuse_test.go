@@ -39,7 +39,7 @@ func (c *testCluster) succeedsInUsedLanes(id gang.ID) ganginfo.Status {
 	return s
 }
 
-// reusedLanesAreClean compares what a gang finds in a used lane with what it finds in a new one.
+// testReusedLanesAreClean compares what a gang finds in a used lane with what it finds in a new one.
 func reusedLanesAreClean(t *testing.T, c *testCluster) {
 	c.run("nomad", "job", "run", "-detach", "-var", "memory_per_gpu=0", "jobspecs/custom/custom.nomad.hcl")
 	c.limitNodes(1)
@@ -81,7 +81,7 @@ func reusedLanesAreClean(t *testing.T, c *testCluster) {
 	}
 	slices.Sort(ids)
 	if len(slices.Compact(ids)) != 5 {
-		t.Errorf("one allocation and two gangs have the IDs %q", ids)
+		t.Errorf("one allocation and two gangs have the IDs %q, want 5 distinct ones", ids)
 	}
 
 	for _, next := range []struct {
@@ -90,7 +90,7 @@ func reusedLanesAreClean(t *testing.T, c *testCluster) {
 	}{{c.tenant("other-sweeper"), ""}, {owner, `memory = "300MiB"`}, {owner, `reuse = "never"`}} {
 		c.awaitState(submit(owner, "true", ""), waitTimeout, gang.Succeeded)
 		if s := c.awaitState(submit(next.as, "true", next.more), waitTimeout, gang.Succeeded); s.Times.Dispatched == 0 || s.Attempt != 1 {
-			t.Errorf("a gang of %s with %q did not get a new lane at once", s.Tenant, next.more)
+			t.Errorf("a gang of %s with %q did not get a new lane in its first attempt", s.Tenant, next.more)
 		}
 	}
 	c.awaitIdle(waitTimeout)

@@ -21,7 +21,7 @@ const shapedGang = `gang "shaped" {
   args        = ["-c", "echo ranks=$WORLD_SIZE port=$${GANGD_PORT_board} $(cat /mnt/shaped/data/data); sleep 600"]
 }`
 
-// laneOverrides runs a tenant's gang with its own resources, constraints, volumes and ports.
+// testLaneOverrides runs a tenant's gang with its own resources, constraints, volumes and ports.
 func laneOverrides(t *testing.T, c *testCluster) {
 	registerShapesTemplate(t, c)
 	tenant := c.tenant("shaper")
@@ -31,7 +31,7 @@ func laneOverrides(t *testing.T, c *testCluster) {
 		t.Helper()
 		c.eventually(waitTimeout, program+" shows "+fact, func() string {
 			out, _ := as.tryRun(program, args...)
-			return missingUnless(strings.Contains(out, fact), "it shows:\n%s", out)
+			return missingUnless(strings.Contains(out, fact), "the output is:\n%s", out)
 		})
 	}
 	shows(tenant, "the gang's constraint ${meta.shape} = round", "gangd", "status", string(id))
@@ -42,7 +42,7 @@ func laneOverrides(t *testing.T, c *testCluster) {
 	member := c.awaitState(id, waitTimeout, gang.Running).Lanes[0]
 	address := member.Ports["board"]
 	if address == "" || !strings.HasSuffix(member.Ports["fixed"], ":6006") {
-		t.Fatalf("ports: %v", member.Ports)
+		t.Fatalf("got ports %v, want a dynamic port and port 6006", member.Ports)
 	}
 	shows(tenant, address, "gangd", "status", string(id))
 	shows(tenant, "ranks=1 port="+address[strings.LastIndex(address, ":")+1:]+" mounted", "gangd", "logs", string(id))
@@ -50,7 +50,7 @@ func laneOverrides(t *testing.T, c *testCluster) {
 	job, _, err := c.nomad.Jobs().Info(member.Job, nil)
 	must(t, err)
 	if r := job.TaskGroups[0].Tasks[0].Resources; *r.CPU != 150 || *r.MemoryMB != 300 {
-		t.Errorf("the lane has %d MHz and %d MiB", *r.CPU, *r.MemoryMB)
+		t.Errorf("the lane has %d MHz and %d MiB, want 150 and 300", *r.CPU, *r.MemoryMB)
 	}
 	tenant.run("gangd", "cancel", string(id))
 	c.awaitState(id, waitTimeout, gang.Cancelled)

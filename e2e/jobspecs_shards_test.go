@@ -45,7 +45,7 @@ func shardsResumeTheirOwnState(t *testing.T, c *testCluster) {
 	user := c.tenant("shards-user")
 	user.env = append(user.env, "PATH="+c.bin+":"+os.Getenv("PATH"))
 	words := strings.Fields(user.run("gangd", "submit", "-detach", c.write("shards.nomad.hcl", shardsJob)))
-	id := words[len(words)-1] // after any notes
+	id := words[len(words)-1] // the ID follows any notes
 	for _, shard := range []string{"0", "1", "2"} {
 		c.awaitFirstAttemptLog(gang.ID(id), "shard "+shard+" runs")
 	}

@@ -13,7 +13,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// containerJob's format arguments are the image, username and password. Its members save on SIGUSR1, and end once resumed.
+// containerJob is a Docker job whose members save on SIGUSR1, and end once resumed. Its format arguments are the
+// image, username and password.
 const containerJob = `
 job "Container_Job" {
   type = "batch"
@@ -66,7 +67,7 @@ job "Container_Job" {
   }
 }`
 
-// translatedJobspecs runs a PyTorch job and a Docker job, each of which needs the whole cluster.
+// testTranslatedJobspecs runs a PyTorch job and a Docker job, each of which needs the whole cluster.
 func translatedJobspecs(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	c.run("nomad", "job", "run", "-detach", "-var", `volumes=["data"]`, "-var", "program="+torchPython(t), "jobspecs/jobspec/jobspec.nomad.hcl")
@@ -77,7 +78,7 @@ func translatedJobspecs(t *testing.T, c *testCluster) {
 	user.env = append(user.env, "PATH="+c.bin+":"+os.Getenv("PATH"))
 	submit := func(args ...string) gang.ID {
 		words := strings.Fields(user.run("gangd", append([]string{"submit", "-detach"}, args...)...))
-		return gang.ID(words[len(words)-1]) // after any notes
+		return gang.ID(words[len(words)-1]) // the ID follows any notes
 	}
 
 	user.refuses([]string{"submit", c.write("wrong.nomad.hcl", fmt.Sprintf(containerJob, image, origin.username, "wrong"))}, `task "main" > config`)
@@ -132,7 +133,7 @@ func translatedJobspecs(t *testing.T, c *testCluster) {
 	model := filepath.Join(t.TempDir(), "model")
 	user.run("gangd", "download", string(waiting), model)
 	if from := strings.TrimSpace(c.readFile(model, "resumed_from.txt")); slices.Contains([]string{"", "0"}, from) {
-		t.Errorf("the training job resumed from step %q", from)
+		t.Errorf("the training job resumed from step %q, want a checkpoint's step", from)
 	}
 	c.awaitIdle(waitTimeout)
 	c.run("gangd", "model", "remove", "-all", "tenant-image:nomad-user:"+strings.TrimSuffix(image, ":1"))

@@ -65,7 +65,7 @@ func BenchmarkLargeCheckpoint(b *testing.B) {
 	b.ReportMetric(saveMiB, "save-keeper-MiB")
 	b.ReportMetric(restoreMiB, "restore-keeper-MiB")
 	if done.Attempt != 2 || min(save, restore) <= gang.DefaultStallTimeout || max(saveMiB, restoreMiB) >= 256 {
-		b.Errorf("%d attempts; save: %s, %.0f MiB; restore: %s, %.0f MiB", done.Attempt, save, saveMiB, restore, restoreMiB)
+		b.Errorf("%d attempts; save: %s, %.0f MiB; restore: %s, %.0f MiB; want 2 attempts, transfers that outlast the stall timeout, and under 256 MiB", done.Attempt, save, saveMiB, restore, restoreMiB)
 	}
 }
 

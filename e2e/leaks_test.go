@@ -20,10 +20,10 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// poolSlack is the growth that is allowed for connection pools, summed over all routes.
+// poolSlack is how much a resource count may grow because of connection pools, summed over all routes.
 const poolSlack = 25
 
-// requestsLeakNothing calls every GET route of the agent's OpenAPI document, and abandons the streams.
+// testRequestsLeakNothing calls every GET route of the agent's OpenAPI document, and abandons the streams.
 func requestsLeakNothing(t *testing.T, c *testCluster) {
 	var document struct{ Paths map[string]map[string]any }
 	must(t, c.get("/openapi.json", &document))
@@ -74,7 +74,7 @@ func (c *testCluster) openResources() map[string]int {
 		"agent file descriptors": int(c.metric(0, "process_open_fds")),
 	}
 	for _, keeper := range c.keepers() {
-		open, _ := os.ReadDir(fmt.Sprintf("/proc/%d/fd", keeper.pid)) // it may have exited
+		open, _ := os.ReadDir(fmt.Sprintf("/proc/%d/fd", keeper.pid)) // the keeper may have exited
 		counts["keeper file descriptors"] += len(open)
 	}
 	if len(counts) != 3 || slices.Contains(slices.Collect(maps.Values(counts)), 0) {
@@ -142,7 +142,7 @@ func (c *testCluster) routeObjects(owner user) *strings.Replacer {
 	must(t, os.WriteFile(filepath.Join(model, "weights"), weights, 0o644))
 	c.run("gangd", "model", "push", "leaks", model)
 	t.Cleanup(func() { c.run("gangd", "model", "remove", "-all", "leaks") })
-	must(t, os.Chmod(filepath.Dir(c.dir), 0o711)) // for the tenant's user
+	must(t, os.Chmod(filepath.Dir(c.dir), 0o711)) // so that the tenant's user can enter it
 	c.run("nomad", "job", "run", "jobspecs/custom/custom.nomad.hcl")
 	t.Cleanup(func() { c.run("nomad", "job", "stop", "-purge", "-detach", "custom") })
 

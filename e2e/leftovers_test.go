@@ -61,16 +61,16 @@ func (l *lanesSeen) countCgroups() (n int) {
 	return n
 }
 
-// leftovers counts the resources that exist now.
+// countLeftovers counts the resources that exist now.
 func (c *testCluster) leftovers(seen *lanesSeen) leftovers {
 	c.t.Helper()
-	out := leftovers{"GPUs held": c.heldGPUs(), "runners": len(c.allRanks()), "keepers": len(c.keepers()), "directories of lanes": seen.scan(c)}
+	out := leftovers{"GPUs held": c.heldGPUs(), "runners": len(c.allRanks()), "keepers": len(c.keepers()), "lane directories": seen.scan(c)}
 	for i := range c.nodes() {
 		out["processes on nodes"] += len(c.processesOf(fmt.Sprint("client-", i)))
 	}
 	out["control groups"] = seen.countCgroups()
 	out["mounts"] = c.mounts()
-	out["jobs of lanes in Nomad"] = len(c.laneJobs())
+	out["lane jobs in Nomad"] = len(c.laneJobs())
 	out["lanes in Consul"] = len(c.records("lanes/"))
 	var all struct{ Gangs []ganginfo.Status }
 	must(c.t, c.get("/v1/gangs?limit=10000", &all))
@@ -79,18 +79,18 @@ func (c *testCluster) leftovers(seen *lanesSeen) leftovers {
 			out["gangs that have not ended"]++
 		}
 	}
-	out["specifications of no gang"] = len(c.records("specs/")) - len(c.records("gangs/"))
-	out["objects of checkpoints"] = c.blobs("checkpoints")
+	out["orphaned specifications"] = len(c.records("specs/")) - len(c.records("gangs/"))
+	out["checkpoint objects"] = c.blobs("checkpoints")
 	for _, g := range all.Gangs {
 		if _, isVideo := video.FromGangID(g.ID); g.State.Terminal() && !isVideo { // an ended gang keeps its checkpoints
-			out["objects of checkpoints"] -= c.blobs("checkpoints/" + string(g.ID))
+			out["checkpoint objects"] -= c.blobs("checkpoints/" + string(g.ID))
 		}
 	}
 	out["half written objects"] = c.blobs(".partial")
 	return out
 }
 
-// records lists gangd's Consul keys below a prefix.
+// recordKeys lists gangd's Consul keys below a prefix.
 func (c *testCluster) records(prefix string) []string {
 	c.t.Helper()
 	keys, _, err := c.consul().KV().Keys("gangd/"+prefix, "", nil)
@@ -100,7 +100,7 @@ func (c *testCluster) records(prefix string) []string {
 
 func (c *testCluster) consul() *consulapi.Client {
 	c.t.Helper()
-	cfg := consulapi.DefaultNonPooledConfig() // each query gets a new client
+	cfg := consulapi.DefaultNonPooledConfig() // no pool, because each query creates a new client
 	cfg.Address = c.getenv("CONSUL_HTTP_ADDR")
 	cfg.Token = c.getenv("CONSUL_HTTP_TOKEN")
 	cfg.TLSConfig = consulapi.TLSConfig{CAFile: c.getenv("CONSUL_CACERT"), CertFile: c.getenv("CONSUL_CLIENT_CERT"), KeyFile: c.getenv("CONSUL_CLIENT_KEY")}
@@ -109,7 +109,7 @@ func (c *testCluster) consul() *consulapi.Client {
 	return client
 }
 
-// blobs counts the files below a folder of the blob store.
+// countBlobs counts the files below a folder of the blob store.
 func (c *testCluster) blobs(folder string) (n int) {
 	if strings.HasPrefix(c.blobURL, "s3:") {
 		return len(c.objects(folder))
@@ -140,7 +140,7 @@ func (c *testCluster) awaitNoLeftovers(before leftovers, seen *lanesSeen, within
 	c.t.Helper()
 	var after leftovers
 	defer func() { c.t.Logf("before\n%safter\n%s", before, after) }()
-	c.eventually(within, "no more is left than there was", func() string {
+	c.eventually(within, "no resource count exceeds its earlier value", func() string {
 		must(c.t, c.nomad.System().GarbageCollect()) // makes the clients remove ended allocations and their mounts
 		after = c.leftovers(seen)
 		for kind, n := range after {

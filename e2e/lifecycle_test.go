@@ -18,12 +18,12 @@ import (
 )
 
 var lifecycleScenarios = []scenario{
-	{"a killed rank ends the whole gang, which runs once more", (*testCluster).killedRank},
-	{"a runner's error that is not retryable fails the gang, in the runner's words", (*testCluster).runnerError},
-	{"a cancelled gang leaves no process, and the next one has its GPUs", (*testCluster).cancelRunning},
-	{"a gang is cancelled while it waits, launches and loads, twice, and not after its end", (*testCluster).cancelAnyTime},
-	{"a lane's child job that is stopped in Nomad puts its gang back", (*testCluster).stopChild},
-	{"a lane's pinned parent that is stopped in Nomad puts its gang back", (*testCluster).stopParent},
+	{"a killed rank restarts the whole gang", (*testCluster).killedRank},
+	{"a non-retryable runner error fails the gang with the runner's message", (*testCluster).runnerError},
+	{"a cancelled gang leaves no process, and the next gang gets its GPUs", (*testCluster).cancelRunning},
+	{"a cancel works in every phase and twice, but not after the end", (*testCluster).cancelAnyTime},
+	{"stopping a lane's child job in Nomad requeues its gang", (*testCluster).stopChild},
+	{"stopping a lane's pinned parent in Nomad requeues its gang", (*testCluster).stopParent},
 	{"a node whose member is not ready in time is avoided", (*testCluster).avoidsStalledNode},
 }
 
@@ -41,7 +41,7 @@ func (c *testCluster) awaitReaped(ps []process, within time.Duration) {
 	c.eventually(within, "processes end", func() string {
 		ps = slices.DeleteFunc(ps, func(p process) bool { return errors.Is(syscall.Kill(p.pid, 0), syscall.ESRCH) })
 		if len(ps) > 0 {
-			return fmt.Sprintf("%v live", pidsOf(ps))
+			return fmt.Sprintf("processes %v still exist", pidsOf(ps))
 		}
 		return ""
 	})
@@ -58,7 +58,7 @@ func (c *testCluster) awaitAllocationsEnded(lanes []client.MemberStatus, within 
 			}
 			must(c.t, err)
 			if a.ClientStatus == nomadapi.AllocClientStatusPending || a.ClientStatus == nomadapi.AllocClientStatusRunning {
-				return fmt.Sprintf("that of member %d is %s", m.Member, a.ClientStatus)
+				return fmt.Sprintf("the allocation of member %d is %s", m.Member, a.ClientStatus)
 			}
 		}
 		return ""
@@ -96,15 +96,15 @@ func (c *testCluster) killedRank() {
 	second := c.awaitSecondAttempt(first)
 	c.contains(c.run("gangd", "status", string(id)), "rank 9 on "+first.Lanes[1].NodeName, "killed by signal 9", "2 (1 of 3 retries used)")
 	if slices.ContainsFunc(second.Members, func(m gang.Member) bool { return m.Node == first.Members[1].Node }) {
-		c.t.Errorf("it runs again on %v, though %s failed it", second.Members, first.Members[1].Node)
+		c.t.Errorf("the gang runs again on %v, although its rank failed on %s", second.Members, first.Members[1].Node)
 	}
 	if s := c.awaitState(id, waitTimeout, gang.Succeeded); s.Attempt != 2 || s.Failures != 1 {
-		c.t.Errorf("it succeeded in attempt %d after %d failures", s.Attempt, s.Failures)
+		c.t.Errorf("the gang succeeded in attempt %d after %d failures, want attempt 2 and 1 failure", s.Attempt, s.Failures)
 	}
 	// The lanes are gone from Nomad, but the record keeps the allocation IDs that lead to their logs.
 	attempts := c.status(id).Attempts
 	if len(attempts) != 2 || attempts[0].Members[0].Allocation != first.Lanes[1].Allocation {
-		c.t.Fatalf("it keeps the attempts %+v; the rank was killed in allocation %s", attempts, first.Lanes[1].Allocation)
+		c.t.Fatalf("the recorded attempts are %+v, want two, and the killed rank's allocation %s listed first", attempts, first.Lanes[1].Allocation)
 	}
 	c.contains(c.run("gangd", "status", string(id)), attempts[0].Members[0].Allocation[:8])
 	c.run("nomad", "alloc", "logs", "-stderr", attempts[0].Members[0].Allocation[:8])
@@ -114,7 +114,7 @@ func (c *testCluster) killedRank() {
 func (c *testCluster) awaitFirstStep(id gang.ID) ganginfo.Status {
 	c.t.Helper()
 	var s ganginfo.Status
-	c.eventually(waitTimeout, fmt.Sprintf("gang %s makes a step", id), func() string {
+	c.eventually(waitTimeout, fmt.Sprintf("gang %s completes a step", id), func() string {
 		s = c.status(id)
 		if s.State == gang.Running && s.Progress != nil && s.Progress.Step > 0 {
 			return ""
@@ -128,7 +128,7 @@ func (c *testCluster) runnerError() {
 	fail := "fail = {\n rank = 3\n step = 2\n class = \"bad_prompt\"\n retryable = false\n message = \"no clip shows a sea without water\"\n}\n"
 	id := c.submit(gangFile("failing", shape(16, 8), brief+fail))
 	var s ganginfo.Status
-	c.eventually(waitTimeout, "it fails", func() string {
+	c.eventually(waitTimeout, "the gang fails", func() string {
 		s = c.status(id)
 		if s.State == gang.Failed {
 			return ""
@@ -136,7 +136,7 @@ func (c *testCluster) runnerError() {
 		return string(s.State)
 	})
 	if s.Attempt != 1 || s.Failures != 0 {
-		c.t.Errorf("it failed in attempt %d with %d failures counted", s.Attempt, s.Failures)
+		c.t.Errorf("the gang failed in attempt %d with %d failures counted, want attempt 1 and none", s.Attempt, s.Failures)
 	}
 	const words = "rank 3: bad_prompt: no clip shows a sea without water"
 	c.contains(strings.Join(strings.Fields(c.run("gangd", "status", string(id))), " "), "State = failed", words)
@@ -146,12 +146,12 @@ func (c *testCluster) runnerError() {
 // gpuReleaseTimeout is how long Nomad may take to count an ended allocation's GPUs as free.
 const gpuReleaseTimeout = 5 * time.Second
 
-// cancelRunning cancels a running gang, and measures the time from the response until the last process is reaped.
+// testCancelRunning cancels a running gang, and measures the time from the response until the last process is reaped.
 func (c *testCluster) cancelRunning() {
 	id := c.submit(gangFile("endless", shape(32, 8), for32Ranks(long)))
 	ranks := c.ranks(c.awaitFirstStep(id))
 	if len(ranks) != 32 {
-		c.t.Fatalf("%d ranks run", len(ranks))
+		c.t.Fatalf("%d ranks are running, want 32", len(ranks))
 	}
 	next := c.submit(gangFile("next", shape(32, 8), for32Ranks(brief)))
 	c.awaitState(next, time.Second, gang.Queued)
@@ -160,13 +160,13 @@ func (c *testCluster) cancelRunning() {
 	ordered := time.Now()
 	must(c.t, a.err)
 	c.awaitReaped(ranks, cancelTimeout)
-	c.t.Logf("cancel: answered %d after %s; all 32 ranks were gone %s after the answer", a.status, ordered.Sub(requested).Round(time.Millisecond), time.Since(ordered).Round(time.Millisecond))
+	c.t.Logf("cancel returned %d after %s; all 32 ranks were gone %s after the response", a.status, ordered.Sub(requested).Round(time.Millisecond), time.Since(ordered).Round(time.Millisecond))
 	c.awaitState(id, waitTimeout, gang.Cancelled)
 	s := c.awaitState(next, waitTimeout, gang.Running, gang.Finishing, gang.Succeeded)
 	if waited := s.Times.Decided - ordered.UnixMilli(); s.Attempt != 1 || waited > gpuReleaseTimeout.Milliseconds() {
-		c.t.Errorf("attempt %d of the next gang was decided %d ms after the order", s.Attempt, waited)
+		c.t.Errorf("attempt %d of the next gang was decided %d ms after the cancel, want attempt 1 within gpuReleaseTimeout", s.Attempt, waited)
 	}
-	c.t.Logf("the next gang was decided %d ms, and started %d ms after the order", s.Times.Decided-ordered.UnixMilli(), s.Times.Started-ordered.UnixMilli())
+	c.t.Logf("the next gang was decided %d ms, and started %d ms after the cancel", s.Times.Decided-ordered.UnixMilli(), s.Times.Started-ordered.UnixMilli())
 	c.awaitState(next, waitTimeout, gang.Succeeded)
 }
 
@@ -178,7 +178,7 @@ func (c *testCluster) cancelAnyTime() {
 	neverStarted := func(id gang.ID) {
 		c.t.Helper()
 		if s := c.awaitState(id, waitTimeout, gang.Cancelled); s.Times.Started != 0 {
-			c.t.Errorf("%s is cancelled, and was started: %+v", id, s.Times)
+			c.t.Errorf("%s was started despite the cancel: %+v", id, s.Times)
 		}
 	}
 
@@ -196,24 +196,24 @@ func (c *testCluster) cancelAnyTime() {
 		if len(ranks) == 32 {
 			return ""
 		}
-		return fmt.Sprintf("%d do", len(ranks))
+		return fmt.Sprintf("%d ranks have started", len(ranks))
 	})
 	waiting := c.submit(gangFile("waiting", shape(32, 8), for32Ranks(brief)))
 	c.contains(c.run("gangd", "cancel", string(waiting)), string(waiting)+" is cancelled")
 	if s := c.status(waiting); s.State != gang.Cancelled || s.Attempt != 0 {
-		c.t.Errorf("the one that waited is %s after attempt %d", s.State, s.Attempt)
+		c.t.Errorf("the queued gang is %s after attempt %d, want it cancelled without an attempt", s.State, s.Attempt)
 	}
 	cancel := "/v1/gangs/" + string(id) + "/cancel"
 	if a := c.post(cancel, ""); a.err != nil || a.status != http.StatusAccepted {
-		c.t.Errorf("cancel is answered with %d: %s, %v", a.status, a.body, a.err)
+		c.t.Errorf("cancel returned %d, want 202: %s, %v", a.status, a.body, a.err)
 	}
 	ordered := time.Now()
 	c.awaitReaped(ranks, cancelTimeout)
-	c.t.Logf("cancel while loading: all 32 ranks were gone %s after the answer", time.Since(ordered).Round(time.Millisecond))
+	c.t.Logf("cancel while loading: all 32 ranks were gone %s after the response", time.Since(ordered).Round(time.Millisecond))
 
 	// Cancel a second time, and after the gang has ended.
 	if a := c.post(cancel, ""); a.err != nil || a.status != http.StatusOK {
-		c.t.Errorf("cancel again is answered with %d: %s, %v", a.status, a.body, a.err)
+		c.t.Errorf("the second cancel returned %d, want 200: %s, %v", a.status, a.body, a.err)
 	}
 	neverStarted(id)
 	c.contains(c.run("gangd", "cancel", string(id)), string(id)+" is cancelled")
@@ -222,7 +222,7 @@ func (c *testCluster) cancelAnyTime() {
 	c.contains(c.requireExit(1, "gangd", "cancel", string(done)), string(done), string(gang.Succeeded))
 	a := c.post("/v1/gangs/"+string(done)+"/cancel", "")
 	if code, _ := c.errorOf(a); a.status != http.StatusConflict || code != client.CodeEnded {
-		c.t.Errorf("cancel after the end is answered with %d: %s", a.status, a.body)
+		c.t.Errorf("a cancel after the end returned %d, want 409: %s", a.status, a.body)
 	}
 }
 
@@ -231,7 +231,7 @@ func (c *testCluster) stopChild() {
 		children, _, err := c.nomad.Jobs().PrefixList(m.Job + "/")
 		must(c.t, err)
 		if len(children) != 1 {
-			c.t.Fatalf("lane %s has %d jobs below its parent", m.Lane, len(children))
+			c.t.Fatalf("lane %s has %d child jobs, want 1", m.Lane, len(children))
 		}
 		return children[0].ID
 	})
@@ -250,15 +250,16 @@ func (c *testCluster) stopLane(job func(client.MemberStatus) string) {
 	stopped := time.Now()
 	second := c.awaitSecondAttempt(first)
 	c.awaitReaped(ranks, 0)
-	c.t.Logf("it ran again %d ms after the stop", second.Times.Started-stopped.UnixMilli())
+	c.t.Logf("the gang ran again %d ms after the stop", second.Times.Started-stopped.UnixMilli())
 	if second.Failures != 0 || len(second.Avoid) != 0 {
-		c.t.Errorf("an operator's wish counts as %d failures, and %v are avoided", second.Failures, second.Avoid)
+		c.t.Errorf("a stop by an operator counts as %d failures, and the nodes %v are avoided; want none of either", second.Failures, second.Avoid)
 	}
 	c.contains(c.run("gangd", "status", string(id)), fmt.Sprintf("member 1 on %s was stopped through Nomad", first.Lanes[1].NodeName))
 	c.awaitState(id, waitTimeout, gang.Succeeded)
 }
 
-// avoidsStalledNode makes the first rank to start hang before it is ready, and requires that the next attempt avoids its node.
+// testAvoidsStalledNode makes the first rank to start hang before it is ready, and requires that the next attempt
+// avoids its node.
 func (c *testCluster) avoidsStalledNode() {
 	stalled := filepath.Join(c.dir, "stalled")
 	script := fmt.Sprintf("mkdir %s 2>&- && exec sleep 600; exec %s", stalled, filepath.Join(c.root, ".bin/gangd-ddim"))
@@ -279,7 +280,7 @@ func (c *testCluster) avoidsStalledNode() {
 	i := slices.IndexFunc(first.Lanes, func(m client.MemberStatus) bool { return string(m.Lane) == bad.getenv("GANGD_LANE") })
 	late := first.Lanes[i]
 	var s ganginfo.Status
-	c.eventually(2*readyTimeout, "it is launched again", func() string {
+	c.eventually(2*readyTimeout, "the gang is launched again", func() string {
 		s = c.status(id)
 		if s.Attempt == 2 {
 			return ""
@@ -287,7 +288,7 @@ func (c *testCluster) avoidsStalledNode() {
 		return string(s.State)
 	})
 	if !slices.Equal(s.Avoid, []string{late.Node}) || s.Failures != 1 {
-		c.t.Errorf("it avoids %v after %d failures; %s was late", s.Avoid, s.Failures, late.Node)
+		c.t.Errorf("the gang avoids %v after %d failures, want only the stalled node %s after one failure", s.Avoid, s.Failures, late.Node)
 	}
 	out := c.run("gangd", "status", string(id))
 	out = strings.Join(strings.Fields(out), " ") // column widths vary with their content
@@ -297,6 +298,6 @@ func (c *testCluster) avoidsStalledNode() {
 	}
 	s = c.awaitState(id, waitTimeout, gang.Succeeded)
 	if s.Attempt != 2 || slices.ContainsFunc(s.Members, func(m gang.Member) bool { return m.Node == late.Node }) {
-		c.t.Errorf("it succeeded in attempt %d on %v", s.Attempt, s.Members)
+		c.t.Errorf("the gang succeeded in attempt %d on %v, want attempt 2 without the stalled node", s.Attempt, s.Members)
 	}
 }

@@ -59,7 +59,7 @@ func TestLocalSaves(t *testing.T) {
 		got := trainingCase{testCluster: c}.output(g.id)
 		for _, name := range []string{"result-0", "result-1"} {
 			if got(name) != want(name) {
-				t.Errorf("%s of %s is %s, and undisturbed it is %s", name, g.id, got(name), want(name))
+				t.Errorf("%s of %s is %s, want %s as in the undisturbed run", name, g.id, got(name), want(name))
 			}
 		}
 	}
@@ -115,7 +115,7 @@ type trainingNodes struct {
 type saveFaults struct {
 	*testCluster
 	nodes *trainingNodes
-	// home needs only the local files on each node to resume, and sharded needs the files of both nodes.
+	// perRank needs only the local files on each node to resume, and sharded needs the files of both nodes.
 	home, sharded saver
 	// preemptor is the gang that last preempted them.
 	preemptor gang.ID
@@ -169,7 +169,7 @@ func (x *saveFaults) awaitSettled() {
 	for _, g := range x.savers() {
 		x.awaitResumed(g)
 		x.eventually(recoveryTimeout, fmt.Sprintf("the upload of %s ends", g.id), func() string {
-			return missingUnless(!x.isUploading(g.id), "it has a local save")
+			return missingUnless(!x.isUploading(g.id), "the gang still has a local save")
 		})
 		x.awaitResumed(g)
 	}

@@ -17,7 +17,7 @@ const fileIdentityScript = scriptPrelude + `
 	touch $SHARED/up-$RANK
 	while :; do sleep 0.1; done`
 
-// resumesFromLocalSave preempts a program whose checkpoint cannot be committed to the store until the preemptor has ended.
+// testResumesFromLocalSave preempts a program whose checkpoint cannot be committed to the store until the preemptor has ended.
 func (c *testCluster) resumesFromLocalSave() {
 	training := trainingCase{testCluster: c}
 	shared := c.shellTemplate("saves-locally", fileIdentityScript, "")

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// unfinishedLinesInLogs reads the progress bars of an array whose elements hang in their first step.
+// testUnfinishedLinesInLogs reads the progress bars of an array whose elements hang in their first step.
 func unfinishedLinesInLogs(t *testing.T, c *testCluster) {
 	custom, err := os.ReadFile(filepath.Join(c.root, "jobspecs/custom/custom.nomad.hcl"))
 	must(t, err)
