@@ -23,10 +23,10 @@ import (
 
 // disturbanceSubtests returns the subtests that run gangs on four nodes in two leaves while agents, plugins, GPUs and
 // nodes fail and recover. Each subtest starts and ends with an idle cluster.
-func disturbances() []part {
+func disturbanceSubtests() []subtest {
 	var want referenceVideo // rendered by the first subtest that runs
-	against := func(name string, run func(*testCluster, *testing.T, referenceVideo)) part {
-		return part{name, 0, func(t *testing.T, c *testCluster) {
+	withReference := func(name string, run func(*testCluster, *testing.T, referenceVideo)) subtest {
+		return subtest{name: name, run: func(t *testing.T, c *testCluster) {
 			t.Cleanup(c.cancelAll)
 			if want.sha256 == "" {
 				c.run("nomad", "job", "run", c.loadingTemplate())
@@ -35,12 +35,12 @@ func disturbances() []part {
 			run(c, t, want)
 		}}
 	}
-	return []part{
-		against("nomad lists the driver and the GPUs", (*testCluster).nomadListsDriverAndGPUs),
-		against("a gang outlives Nomad's agent and the driver plugin", (*testCluster).survivesAgentRestarts),
-		against("gangd restarts and continues", (*testCluster).survivesGangdRestart),
-		against("GPUs break and recover", (*testCluster).gpuFaults),
-		against("a node dies and restarts", (*testCluster).survivesNodeDeath),
+	return []subtest{
+		withReference("nomad lists the driver and the GPUs", (*testCluster).testNomadListsDriverAndGPUs),
+		withReference("a gang outlives Nomad's agent and the driver plugin", (*testCluster).testSurvivesAgentRestarts),
+		withReference("gangd restarts and continues", (*testCluster).testSurvivesGangdRestart),
+		withReference("GPUs break and recover", (*testCluster).testGPUFaults),
+		withReference("a node dies and restarts", (*testCluster).testSurvivesNodeDeath),
 	}
 }
 
@@ -63,17 +63,17 @@ func (c *testCluster) renderReference() referenceVideo {
 	s := c.awaitState(c.submit(referenceGang("undisturbed", 0)), time.Minute, gang.Succeeded)
 	c.awaitIdle(time.Minute)
 	launch := time.Duration(s.Times.Started-s.Accepted) * time.Millisecond
-	f := referenceVideo{s.Artifact.SHA256, min(max(1, launch.Seconds()/1.5), 4)}
-	c.t.Logf("the undisturbed gang started within %s: steps last %.1f times as long as planned", launch.Round(10*time.Millisecond), f.slowdown)
-	return f
+	video := referenceVideo{s.Artifact.SHA256, min(max(1, launch.Seconds()/1.5), 4)}
+	c.t.Logf("the undisturbed gang started within %s: steps last %.1f times as long as planned", launch.Round(10*time.Millisecond), video.slowdown)
+	return video
 }
 
 // gangFile returns a gang file that renders the video in 60 steps, whose duration is scaled by the slowdown.
-func (f referenceVideo) gang(name string, step time.Duration, params ...string) string {
-	return referenceGang(name, time.Duration(f.slowdown*float64(step)), params...)
+func (v referenceVideo) gangFile(name string, step time.Duration, params ...string) string {
+	return referenceGang(name, time.Duration(v.slowdown*float64(step)), params...)
 }
 
-func (c *testCluster) nomadListsDriverAndGPUs(t *testing.T, _ referenceVideo) {
+func (c *testCluster) testNomadListsDriverAndGPUs(t *testing.T, _ referenceVideo) {
 	c = c.with(t)
 	out := c.run("nomad", "node", "status", "-verbose", c.nomadNode("client-0").ID)
 	if !regexp.MustCompile(`(?m)^gang +true +true +Healthy `).MatchString(out) {
@@ -96,14 +96,14 @@ type disturbance struct {
 }
 
 // testSurvivesAgentRestarts restarts Nomad agents and driver plugins under two gangs at a time, one in each leaf.
-func (c *testCluster) survivesAgentRestarts(t *testing.T, want referenceVideo) {
+func (c *testCluster) testSurvivesAgentRestarts(t *testing.T, want referenceVideo) {
 	stop := disturbance{"agent stopped and started", func(c *testCluster, node string) {
-		c.agent("stop", node)
-		c.agent("start", node)
+		c.controlAgent("stop", node)
+		c.controlAgent("start", node)
 	}}
 	kill := disturbance{"agent killed and started", func(c *testCluster, node string) {
-		c.agent("kill", node)
-		c.agent("start", node)
+		c.controlAgent("kill", node)
+		c.controlAgent("start", node)
 	}}
 	killDriver := disturbance{"driver plugin killed", (*testCluster).killDriver}
 	replaceDriver := disturbance{"driver plugin replaced", (*testCluster).replaceDriver}
@@ -123,7 +123,7 @@ func (c *testCluster) survivesAgentRestarts(t *testing.T, want referenceVideo) {
 // requireSurvives runs a gang and disturbs the node of its member 1. It checks that the gang continues, and that its
 // log and events stay readable.
 func (c *testCluster) requireSurvives(d disturbance, want referenceVideo) {
-	id := c.submit(want.gang("disturbed", 400*time.Millisecond))
+	id := c.submit(want.gangFile("disturbed", 400*time.Millisecond))
 	before := c.awaitProgress(id)
 	ranks := c.ranks(before)
 	node := before.Lanes[1].NodeName
@@ -133,14 +133,14 @@ func (c *testCluster) requireSurvives(d disturbance, want referenceVideo) {
 	c.t.Logf("agent and driver of %s were back after %s", node, time.Since(began).Round(10*time.Millisecond))
 	c.requireSameRanks(before, ranks)
 	c.requireLogsAndEvents(id)
-	c.succeedsAs(id, 1, want)
+	c.requireReferenceVideo(id, 1, want)
 }
 
 // requireReferenceVideo waits for a gang to succeed, and checks that it produced the reference video in the given attempt.
-func (c *testCluster) succeedsAs(id gang.ID, attempt int, want referenceVideo) {
+func (c *testCluster) requireReferenceVideo(id gang.ID, attempt int, want referenceVideo) {
 	c.t.Helper()
 	if s := c.awaitState(id, 2*time.Minute, gang.Succeeded); s.Attempt != attempt || s.Artifact.SHA256 != want.sha256 {
-		c.t.Errorf("attempt %d made the video %s, undisturbed it is %s (%s)", s.Attempt, s.Artifact.SHA256, want.sha256, s.Why)
+		c.t.Errorf("attempt %d produced the video %s, want %s as in the undisturbed run (%s)", s.Attempt, s.Artifact.SHA256, want.sha256, s.Why)
 	}
 }
 
@@ -165,8 +165,8 @@ func (c *testCluster) awaitProgress(id gang.ID) ganginfo.Status {
 // requireSameRanks checks that the ranks of a placement are still the same processes.
 func (c *testCluster) requireSameRanks(s ganginfo.Status, ranks []process) {
 	c.t.Helper()
-	if was, is := pids(ranks), pids(c.ranks(s)); len(was) != s.GPUs || !slices.Equal(was, is) {
-		c.t.Errorf("the ranks of gang %s changed from processes %v to %v", s.ID, was, is)
+	if before, after := pids(ranks), pids(c.ranks(s)); len(before) != s.GPUs || !slices.Equal(before, after) {
+		c.t.Errorf("the ranks of gang %s changed from processes %v to %v", s.ID, before, after)
 	}
 }
 
@@ -229,15 +229,15 @@ func (c *testCluster) requireLogsAndEvents(id gang.ID) {
 		c.t.Fatalf("gang %s is %s already, attempt %d: %s", id, s.State, s.Attempt, s.Why)
 	}
 	member := s.Lanes[1]
-	now := s.Progress.Step
-	c.eventually(waitTimeout, fmt.Sprintf("the log has output from each rank of member 1 after step %d", now), func() string {
+	currentStep := s.Progress.Step
+	c.eventually(waitTimeout, fmt.Sprintf("the log has output from each rank of member 1 after step %d", currentStep), func() string {
 		out, err := c.tryRun("nomad", "alloc", "logs", "-stderr", member.Allocation)
 		if err != nil {
 			return err.Error()
 		}
 		output := make(map[string]bool)
 		for _, m := range loggedStep.FindAllStringSubmatch(out, -1) {
-			if step, _ := strconv.Atoi(m[2]); step > now {
+			if step, _ := strconv.Atoi(m[2]); step > currentStep {
 				output[m[1]] = true
 			}
 		}
@@ -279,11 +279,11 @@ func (c *testCluster) replaceDriver(node string) {
 	must(c.t, os.WriteFile(staged, program, 0o755))
 	must(c.t, os.Rename(staged, name))
 	old := c.drivers(node)
-	c.agent("stop", node)
-	c.agent("start", node)
-	runs, err := os.ReadFile(fmt.Sprintf("/proc/%d/exe", c.awaitNewDriver(node, old).pid))
+	c.controlAgent("stop", node)
+	c.controlAgent("start", node)
+	runningProgram, err := os.ReadFile(fmt.Sprintf("/proc/%d/exe", c.awaitNewDriver(node, old).pid))
 	must(c.t, err)
-	if !bytes.Equal(runs, program) {
+	if !bytes.Equal(runningProgram, program) {
 		c.t.Error("the running driver plugin is not the new binary")
 	}
 }
@@ -322,7 +322,7 @@ func (c *testCluster) processesOf(node string) []process {
 
 // testSurvivesNodeDeath kills all processes on a node of a running gang. It restarts the node after Nomad has noticed
 // the failure. With -everything, a second case restarts the node before that.
-func (c *testCluster) survivesNodeDeath(t *testing.T, want referenceVideo) {
+func (c *testCluster) testSurvivesNodeDeath(t *testing.T, want referenceVideo) {
 	for _, d := range sample(1, []struct {
 		name  string
 		until []string // the node is restarted once Nomad reports one of these statuses
@@ -333,7 +333,7 @@ func (c *testCluster) survivesNodeDeath(t *testing.T, want referenceVideo) {
 	}) {
 		t.Run(d.name, func(t *testing.T) {
 			c := c.with(t)
-			id := c.submit(want.gang("bereft", 100*time.Millisecond, slowFirstAttempt(30)))
+			id := c.submit(want.gangFile("bereft", 100*time.Millisecond, slowFirstAttempt(30)))
 			before := c.awaitProgress(id)
 			dead := before.Lanes[1]
 			began := time.Now()
@@ -346,14 +346,14 @@ func (c *testCluster) survivesNodeDeath(t *testing.T, want referenceVideo) {
 				if status := c.nomadNode(dead.NodeName).Status; !slices.Contains(d.until, status) {
 					return "the node's status in Nomad is " + status
 				}
-				return c.stillDesired(dead)
+				return c.describeDesiredAllocation(dead)
 			})
-			c.agent("start", dead.NodeName)
+			c.controlAgent("start", dead.NodeName)
 			c.eventually(waitTimeout, dead.NodeName+" is back", func() string {
 				c.requireNoStrayRank(dead)
 				return c.notReadyReason(dead.NodeName)
 			})
-			c.succeedsAs(id, 2, want)
+			c.requireReferenceVideo(id, 2, want)
 			c.awaitIdle(time.Minute)
 			c.awaitNoAllocation(dead)
 		})
@@ -362,7 +362,7 @@ func (c *testCluster) survivesNodeDeath(t *testing.T, want referenceVideo) {
 
 // describeDesiredAllocation describes an allocation of the lane that Nomad would keep running when its node returns.
 // It returns "" if there is none.
-func (c *testCluster) stillDesired(lane client.MemberStatus) string {
+func (c *testCluster) describeDesiredAllocation(lane client.MemberStatus) string {
 	c.t.Helper()
 	allocations, _, err := c.nomad.Nodes().Allocations(lane.Node, nil)
 	must(c.t, err)
@@ -377,7 +377,7 @@ func (c *testCluster) stillDesired(lane client.MemberStatus) string {
 // killNode kills all processes of a node, starting with the agent.
 func (c *testCluster) killNode(node string) {
 	c.t.Helper()
-	c.agent("kill", node)
+	c.controlAgent("kill", node)
 	c.eventually(waitTimeout, "all processes of "+node+" have exited", func() string {
 		left := c.processesOf(node)
 		for _, p := range left {
@@ -402,7 +402,7 @@ func (c *testCluster) awaitRestartElsewhere(id gang.ID, dead client.MemberStatus
 		c.requireNoStrayRank(dead)
 		s = c.status(id)
 		if !hasRun(s) || s.Attempt == 1 {
-			return fmt.Sprintf("it is %s (attempt %d): %s%s", s.State, s.Attempt, s.Why, s.Reason)
+			return fmt.Sprintf("the gang is %s (attempt %d): %s%s", s.State, s.Attempt, s.Why, s.Reason)
 		}
 		return ""
 	})

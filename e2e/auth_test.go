@@ -18,7 +18,7 @@ func (c *testCluster) clientAs(file string) *client.Client {
 	c.t.Helper()
 	secret, err := os.ReadFile(filepath.Join(c.dir, file))
 	must(c.t, err)
-	out, err := client.New(client.Config{Address: c.gangd, Token: strings.TrimSpace(string(secret))})
+	out, err := client.New(client.Config{Address: c.gangdURL, Token: strings.TrimSpace(string(secret))})
 	must(c.t, err)
 	return out
 }
@@ -33,11 +33,11 @@ func (c *testCluster) runWithToken(file string, args ...string) (string, error) 
 // testTokenAccess checks access control. Nodes with tokens run a tenant's gang to completion, another tenant gets
 // "not found" for it, and requests without a token are rejected. It counts all tokens, so it must run before the
 // subtests that create more.
-func tokenAccess(t *testing.T, c *testCluster) {
+func testTokenAccess(t *testing.T, c *testCluster) {
 	for _, tenant := range []string{"acme", "other"} {
 		c.run("gangd", "token", "create", "-tenant", tenant, "-out", filepath.Join(c.dir, tenant))
 	}
-	file := c.write("sea.hcl", gangFile("sea", "  gpus = 16\n  gpus_per_node = 8", paced(300*time.Millisecond)))
+	file := c.writeFile("sea.hcl", gangFile("sea", "  gpus = 16\n  gpus_per_node = 8", pacedParams(300*time.Millisecond)))
 	out, err := c.runWithToken("acme", "submit", "-detach", file)
 	must(t, err)
 	id := gang.ID(strings.TrimSpace(out))

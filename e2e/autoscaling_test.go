@@ -25,33 +25,33 @@ const (
 // TestAutoscaling runs the Nomad Autoscaler against the dev cluster's simulated cloud.
 func TestAutoscaling(t *testing.T) {
 	waitInQueue(t)
-	c := &scalingCluster{testCluster: start(t, options{base: scalingBasePort, agents: 2, vars: map[string]string{
+	c := &scalingCluster{testCluster: startCluster(t, clusterOptions{basePort: scalingBasePort, agents: 2, vars: map[string]string{
 		"autoscaling": "true", "auth": "true", "lane_idle": "1h", "heartbeat_grace": "20s",
 		"boot_timeout": "30m", // no ordered node becomes overdue, however slow the machine is
 	}})}
 	c.agents = [2]string{c.addressOf(0), c.addressOf(1)}
 	t.Cleanup(c.logAutoscaler)
-	c.control(spotPool, "boot_delay", "1s")
+	c.setCloudControl(spotPool, "boot_delay", "1s")
 	c.awaitEmptyFleet()
 
-	c.stage("a gang runs from zero nodes")
+	c.logStage("a gang runs from zero nodes")
 	id := c.submit(savingGang("film", time.Second, slowFirstAttempt(8)))
-	c.runsIn(c.pollState(id, gang.Running), spotPool)
+	c.requireRunsIn(c.pollState(id, gang.Running), spotPool)
 	c.awaitFirstCheckpoint(id)
 
-	c.stage("both spot nodes are reclaimed")
-	c.control(onDemandPool, "boot_delay", "1h")
-	c.control(spotPool, "stock", "0")
-	c.control(spotPool, "reclaim", "30s")
+	c.logStage("both spot nodes are reclaimed")
+	c.setCloudControl(onDemandPool, "boot_delay", "1h")
+	c.setCloudControl(spotPool, "stock", "0")
+	c.setCloudControl(spotPool, "reclaim", "30s")
 	c.awaitOrder(id, onDemandPool, 2)
 
-	c.stage("the leader fails while the replacements boot")
+	c.logStage("the leader fails while the replacements boot")
 	c.failOver()
 	c.awaitOrder(id, onDemandPool, 2)
-	c.control(onDemandPool, "boot_delay", "0s")
+	c.setCloudControl(onDemandPool, "boot_delay", "0s")
 
-	c.stage("the gang resumes")
-	c.runsIn(c.pollState(id, gang.Running), onDemandPool)
+	c.logStage("the gang resumes")
+	c.requireRunsIn(c.pollState(id, gang.Running), onDemandPool)
 	resumed := c.pollState(id, gang.Succeeded)
 	if first := resumed.Attempts[0]; first.Cause != "spot" || first.SavedStep == 0 || resumed.Failures != 0 {
 		t.Errorf("want a resume from a checkpoint without a retry, got %d failures and attempts %+v", resumed.Failures, resumed.Attempts)
@@ -63,8 +63,8 @@ func TestAutoscaling(t *testing.T) {
 	}
 
 	// The Autoscaler cannot withdraw its order for spot nodes. They arrive late, and must be scaled in too.
-	c.stage("the fleet returns to zero")
-	c.control(spotPool, "stock", "4")
+	c.logStage("the fleet returns to zero")
+	c.setCloudControl(spotPool, "stock", "4")
 	c.awaitEmptyFleet()
 	c.checkOrdered(spotPool, 2)
 }
@@ -81,13 +81,13 @@ type cloudGroup struct {
 	Machines      []struct{ Name, Phase string }
 }
 
-func (c *scalingCluster) stage(name string) {
+func (c *scalingCluster) logStage(name string) {
 	c.t.Helper()
 	c.t.Log(time.Now().Format(time.TimeOnly), name)
 }
 
 // setCloudControl writes a control file of a pool in the simulated cloud, such as its stock or boot_delay.
-func (c *scalingCluster) control(pool, name, value string) {
+func (c *scalingCluster) setCloudControl(pool, name, value string) {
 	c.t.Helper()
 	must(c.t, os.WriteFile(filepath.Join(c.dir, "cloud", pool, name), []byte(value+"\n"), 0o644))
 }
@@ -144,7 +144,7 @@ func (c *scalingCluster) pollState(id gang.ID, want gang.State) (s ganginfo.Stat
 			c.t.Fatalf("gang %s is %s: %s", id, s.State, s.Why)
 		}
 		time.Sleep(200 * time.Millisecond)
-		return fmt.Sprintf("it is %s: %s%s (%v)", s.State, s.Why, s.Reason, err)
+		return fmt.Sprintf("the gang is %s: %s%s (%v)", s.State, s.Why, s.Reason, err)
 	})
 	return s
 }
@@ -170,7 +170,7 @@ func (c *scalingCluster) awaitEmptyFleet() {
 	}
 }
 
-func (c *scalingCluster) runsIn(s ganginfo.Status, pool string) {
+func (c *scalingCluster) requireRunsIn(s ganginfo.Status, pool string) {
 	c.t.Helper()
 	if len(s.Lanes) != 2 || !strings.HasPrefix(s.Lanes[0].NodeName, pool) || !strings.HasPrefix(s.Lanes[1].NodeName, pool) {
 		c.t.Fatalf("want two %s nodes, got %+v", pool, s.Lanes)
@@ -181,10 +181,10 @@ func (c *scalingCluster) runsIn(s ganginfo.Status, pool string) {
 func (c *scalingCluster) failOver() {
 	c.t.Helper()
 	old := c.awaitLeaderOtherThan("")
-	c.agent("kill", old)
+	c.controlAgent("kill", old)
 	if c.awaitLeaderOtherThan(old) == "gangd-1" {
-		c.gangd = c.addressOf(1)
-		c.env = append(c.env, "GANGD_ADDR="+c.gangd)
+		c.gangdURL = c.addressOf(1)
+		c.env = append(c.env, "GANGD_ADDR="+c.gangdURL)
 	}
 	evaluations := func() int { return strings.Count(c.autoscalerLog(), "calculating scaling target") }
 	want := evaluations() + 4 // two evaluations for each pool, so that the first has taken effect

@@ -26,8 +26,8 @@ var raceCount = flag.Int("races", 16, "how many gangs TestLanes submits and canc
 const (
 	// concurrentRaces is the number of concurrent cancel races. raceTimeout is how long each waits for its gang to
 	// reach the chosen moment.
-	racers      = 8
-	raceTimeout = 20 * time.Second
+	concurrentRaces = 8
+	raceTimeout     = 20 * time.Second
 	// cancelTimeout is how long the ranks of a cancelled gang may take to stop on a busy machine. On an idle one,
 	// they take a second.
 	cancelTimeout = 5 * time.Second
@@ -35,10 +35,10 @@ const (
 
 // testCancellations cancels gangs on two nodes with warm lanes, in each phase of a run and at random moments. The
 // gangs must leave nothing behind.
-func cancellations(t *testing.T, c *testCluster) {
-	c.template("slow", []string{"-load", "30s"})
+func testCancellations(t *testing.T, c *testCluster) {
+	c.registerVariant("slow", []string{"-load", "30s"})
 	seen := new(lanesSeen)
-	before := c.leftovers(seen)
+	before := c.countLeftovers(seen)
 	for _, s := range []struct {
 		part string
 		gang string
@@ -46,16 +46,16 @@ func cancellations(t *testing.T, c *testCluster) {
 		// killed is true if the ranks cannot acknowledge a cancel, and must be killed.
 		killed bool
 	}{
-		{"load", withTemplate("slow", gangFile("load", shape(8, 8), brief)), (*testCluster).allRanksStarted, true},
-		{"step", gangFile("step", shape(8, 8), long), hasStepped, false},
-		{"a hang", gangFile("hang", shape(8, 8), long+"hang = { all = true, step = 1 }\n"), hasStepped, true},
-		{"checkpoint", gangFile("save", shape(8, 8, "checkpoint {}"), small+"steps = 1000\nstep_ms = 20\n"), (*testCluster).writesCheckpoint, false},
+		{"load", withTemplate("slow", gangFile("load", shape(8, 8), briefParams)), (*testCluster).allRanksStarted, true},
+		{"step", gangFile("step", shape(8, 8), longParams), hasStepped, false},
+		{"a hang", gangFile("hang", shape(8, 8), longParams+"hang = { all = true, step = 1 }\n"), hasStepped, true},
+		{"checkpoint", gangFile("save", shape(8, 8, "checkpoint {}"), smallParams+"steps = 1000\nstep_ms = 20\n"), (*testCluster).writesCheckpoint, false},
 		{"decode", gangFile("decode", shape(8, 8), "width = 1920\nheight = 1080\nframes = 64\nsteps = 1\n"), inStage(runner.StageDecode, runner.StageWrite), false},
 	} {
 		t.Run("in "+s.part, func(t *testing.T) { c.with(t).cancelInPhase(s.gang, s.is, s.killed) })
 	}
 	t.Run("at random moments", func(t *testing.T) {
-		c.with(t).doctorFindsNoOrphans(func() { c.with(t).cancelRaces(seen) })
+		c.with(t).requireNoRepairsDuring(func() { c.with(t).cancelRaces(seen) })
 	})
 	c.awaitNoLeftovers(before, seen, laneIdle+waitTimeout)
 	t.Run("doctor repairs a stray job", func(t *testing.T) { c.with(t).checkDoctorRepairs() })
@@ -69,7 +69,7 @@ func hasStepped(_ *testCluster, s ganginfo.Status) bool {
 
 // writesCheckpoint reports whether the blob store has any checkpoint file of the gang.
 func (c *testCluster) writesCheckpoint(g ganginfo.Status) bool {
-	return c.blobs("checkpoints/"+string(g.ID)) > 0
+	return c.countBlobs("checkpoints/"+string(g.ID)) > 0
 }
 
 func inStage(stages ...string) func(*testCluster, ganginfo.Status) bool {
@@ -80,64 +80,64 @@ func inStage(stages ...string) func(*testCluster, ganginfo.Status) bool {
 
 // cancelInPhase cancels a gang once it is in the given phase, and measures the time from the response until the gang
 // has ended. By then, its lane must be idle or its last process reaped.
-func (c *testCluster) cancelInPhase(file string, is func(*testCluster, ganginfo.Status) bool, killed bool) {
+func (c *testCluster) cancelInPhase(file string, inPhase func(*testCluster, ganginfo.Status) bool, killed bool) {
 	id := c.submit(file)
 	var s ganginfo.Status
 	c.eventually(waitTimeout, "the gang reaches the phase", func() string {
 		s = c.status(id)
-		if is(c, s) {
+		if inPhase(c, s) {
 			return ""
 		}
 		if s.State.Terminal() {
-			c.t.Fatalf("it is %s: %s", s.State, s.Why)
+			c.t.Fatalf("the gang is %s: %s", s.State, s.Why)
 		}
-		return fmt.Sprintf("it is %s, at %+v: %s", s.State, s.Progress, s.Reason)
+		return fmt.Sprintf("the gang is %s, at %+v: %s", s.State, s.Progress, s.Reason)
 	})
 	ranks := c.ranks(s)
-	a := c.post("/v1/gangs/"+string(id)+"/cancel", "")
-	ordered := time.Now()
-	must(c.t, a.err)
-	if a.status != http.StatusAccepted || len(ranks) != s.GPUs {
-		c.t.Fatalf("got %d ranks and cancel status %d, want all ranks and 202: %s", len(ranks), a.status, a.body)
+	response := c.post("/v1/gangs/"+string(id)+"/cancel", "")
+	cancelledAt := time.Now()
+	must(c.t, response.err)
+	if response.status != http.StatusAccepted || len(ranks) != s.GPUs {
+		c.t.Fatalf("got %d ranks and cancel status %d, want all ranks and 202: %s", len(ranks), response.status, response.body)
 	}
 	s = c.awaitState(id, cancelTimeout, gang.Cancelled)
-	left := living(ranks)
+	left := livingProcesses(ranks)
 	state := s.Lanes[0].LaneState
-	c.t.Logf("the gang was cancelled %s after the response; its lane is %s", time.Since(ordered).Round(time.Millisecond), state)
+	c.t.Logf("the gang was cancelled %s after the response; its lane is %s", time.Since(cancelledAt).Round(time.Millisecond), state)
 	if warm := !killed && state == string(gang.LaneIdle); warm && len(left) != len(ranks) || !warm && len(left) > 0 {
 		c.t.Errorf("the lane is %s, and %v of its %d ranks are running; want all in a warm lane, and none otherwise", state, pidsOf(left), len(ranks))
 	}
 }
 
 // livingProcesses returns the processes that are still running or not yet reaped.
-func living(ps []process) []process {
+func livingProcesses(ps []process) []process {
 	return slices.DeleteFunc(slices.Clone(ps), func(p process) bool { return errors.Is(syscall.Kill(p.pid, 0), syscall.ESRCH) })
 }
 
 // cancelAndVerify cancels a gang, and returns its final state. It checks that the response, the state and the
 // published result agree.
 func (c *testCluster) cancelAndVerify(id gang.ID) gang.State {
-	a := c.post("/v1/gangs/"+string(id)+"/cancel", "")
-	if a.err != nil {
-		c.t.Errorf("cancel %s: %v", id, a.err)
+	response := c.post("/v1/gangs/"+string(id)+"/cancel", "")
+	if response.err != nil {
+		c.t.Errorf("cancel %s: %v", id, response.err)
 		return ""
 	}
 	var s ganginfo.Status
 	deadline := time.Now().Add(waitTimeout)
 	for s = c.status(id); !s.State.Terminal(); s = c.status(id) {
 		if time.Now().After(deadline) {
-			c.t.Errorf("%s is %s %s after it was cancelled (HTTP status %d): %s%s", id, s.State, waitTimeout, a.status, s.Why, s.Reason)
+			c.t.Errorf("%s is %s %s after it was cancelled (HTTP status %d): %s%s", id, s.State, waitTimeout, response.status, s.Why, s.Reason)
 			return s.State
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
-	published := c.blobs("gangs/"+string(id)+".json") > 0
+	published := c.countBlobs("gangs/"+string(id)+".json") > 0
 	wanted := gang.Cancelled
-	if a.status == http.StatusConflict {
+	if response.status == http.StatusConflict {
 		wanted = gang.Succeeded
 	}
 	if s.State != wanted || published != (wanted == gang.Succeeded) {
-		c.t.Errorf("the cancel of %s returned %d, which disagrees with the state %s or with published = %t: %s", id, a.status, s.State, published, s.Why)
+		c.t.Errorf("the cancel of %s returned %d, which disagrees with the state %s or with published = %t: %s", id, response.status, s.State, published, s.Why)
 	}
 	if s.State == gang.Cancelled && len(s.Members) > 0 {
 		// Ignore lanes that outlived the gang. Other gangs may be using or closing them by now.
@@ -160,25 +160,25 @@ func (c *testCluster) cancelRaces(seen *lanesSeen) {
 	var mu sync.Mutex
 	outcomes := make(map[string]int)
 	var all sync.WaitGroup
-	for range min(racers, *raceCount) {
+	for range min(concurrentRaces, *raceCount) {
 		all.Go(func() {
 			for n := next.Add(1); n <= int64(*raceCount) && !c.t.Failed(); n = next.Add(1) {
-				found := c.cancelRace(rand.New(rand.NewPCG(seed, uint64(n))))
+				outcome := c.cancelRace(rand.New(rand.NewPCG(seed, uint64(n))))
 				seen.scan(c)
 				mu.Lock()
-				outcomes[found]++
+				outcomes[outcome]++
 				mu.Unlock()
 			}
 		})
 	}
 	all.Wait()
-	for _, found := range slices.Sorted(maps.Keys(outcomes)) {
-		c.t.Logf("%5d %s", outcomes[found], found)
+	for _, outcome := range slices.Sorted(maps.Keys(outcomes)) {
+		c.t.Logf("%5d %s", outcomes[outcome], outcome)
 	}
 }
 
 // cancelMoments lists the points in a gang's life after which a race cancels it.
-var moments = []struct {
+var cancelMoments = []struct {
 	name    string
 	reached func(ganginfo.Status) bool
 }{
@@ -193,25 +193,25 @@ var moments = []struct {
 // cancelRace cancels one random gang. It returns the chosen moment, the state at the cancel and the final state.
 func (c *testCluster) cancelRace(random *rand.Rand) string {
 	size := [][2]int{{1, 1}, {1, 1}, {2, 2}, {4, 4}, {8, 4}}[random.IntN(5)]
-	more := []string{`estimate = "5s"`, fmt.Sprintf("tier = %q", []string{"interactive", "production", "background"}[random.IntN(3)])}
+	attributes := []string{`estimate = "5s"`, fmt.Sprintf("tier = %q", []string{"interactive", "production", "background"}[random.IntN(3)])}
 	if random.IntN(2) == 0 {
-		more = append(more, "checkpoint {}")
+		attributes = append(attributes, "checkpoint {}")
 	}
-	file := gangFile("race", shape(size[0], size[1], more...), fmt.Sprintf("width = 64\nheight = 64\nframes = 8\nclips = 2\nsteps = %d\nstep_ms = %d\n", 1+random.IntN(10), random.IntN(50)))
-	moment := moments[random.IntN(len(moments))]
+	file := gangFile("race", shape(size[0], size[1], attributes...), fmt.Sprintf("width = 64\nheight = 64\nframes = 8\nclips = 2\nsteps = %d\nstep_ms = %d\n", 1+random.IntN(10), random.IntN(50)))
+	moment := cancelMoments[random.IntN(len(cancelMoments))]
 	pause := time.Duration(random.Float64() * random.Float64() * float64(time.Second))
-	a := c.post("/v1/gangs", file)
-	if a.err != nil || a.status != http.StatusCreated {
-		c.t.Errorf("submit returned %d, %s, %v; want 201", a.status, a.body, a.err)
+	response := c.post("/v1/gangs", file)
+	if response.err != nil || response.status != http.StatusCreated {
+		c.t.Errorf("submit returned %d, %s, %v; want 201", response.status, response.body, response.err)
 		return ""
 	}
-	id := c.acceptedID(a)
-	was := c.status(id)
+	id := c.acceptedID(response)
+	status := c.status(id)
 	// Gangs of a higher tier may keep this one queued indefinitely.
-	for late := time.Now().Add(raceTimeout); !moment.reached(was) && !was.State.Terminal() && time.Now().Before(late); was = c.status(id) {
+	for deadline := time.Now().Add(raceTimeout); !moment.reached(status) && !status.State.Terminal() && time.Now().Before(deadline); status = c.status(id) {
 		time.Sleep(5 * time.Millisecond)
 	}
 	time.Sleep(pause) // a random delay, not a wait for a condition
-	was = c.status(id)
-	return fmt.Sprintf("%s/%s>%s", moment.name, was.State, c.cancelAndVerify(id))
+	status = c.status(id)
+	return fmt.Sprintf("%s/%s>%s", moment.name, status.State, c.cancelAndVerify(id))
 }

@@ -17,7 +17,7 @@ import (
 
 // testCheckpoints disturbs running gangs of 16 GPUs on three nodes. Each must resume from a checkpoint, and produce
 // the same video as an undisturbed run.
-func checkpoints(t *testing.T, c *testCluster) {
+func testCheckpoints(t *testing.T, c *testCluster) {
 	want := c.awaitState(c.submit(savingGang("undisturbed", 0)), time.Minute, gang.Succeeded).Artifact.SHA256
 	for _, s := range []struct {
 		name    string
@@ -37,15 +37,15 @@ func checkpoints(t *testing.T, c *testCluster) {
 			id := c.submit(savingGang("film", 250*time.Millisecond, slowFirstAttempt(8)))
 			first := c.awaitFirstCheckpoint(id)
 			s.disturb(c, first)
-			c.eventually(waitTimeout, "it runs again", func() string {
+			c.eventually(waitTimeout, "the gang runs again", func() string {
 				if now := c.status(id); now.Attempt < 2 || now.State != gang.Running && !now.State.Terminal() {
-					return fmt.Sprintf("it is %s at attempt %d: %s%s", now.State, now.Attempt, now.Why, now.Reason)
+					return fmt.Sprintf("the gang is %s at attempt %d: %s%s", now.State, now.Attempt, now.Why, now.Reason)
 				}
 				return ""
 			})
 			done := c.awaitState(id, time.Minute, gang.Succeeded)
 			if done.Artifact.SHA256 != want {
-				c.t.Errorf("attempt %d made the video %s, undisturbed it is %s", done.Attempt, done.Artifact.SHA256, want)
+				c.t.Errorf("attempt %d produced the video %s, want %s as in the undisturbed run", done.Attempt, done.Artifact.SHA256, want)
 			}
 			a := c.status(id).Attempts[0]
 			t.Logf("the first attempt ended by %q, %s, after step %d was saved; %.1f GPU-s were lost: %s", a.Cause, a.Mode, a.SavedStep, float64(a.LostGPUMillis)/1000, a.Why)
@@ -53,7 +53,7 @@ func checkpoints(t *testing.T, c *testCluster) {
 				t.Errorf("the first attempt is recorded as %+v, want the disturbance as its cause and a saved step", a)
 			}
 			c.awaitIdle(waitTimeout)
-			c.deletesCheckpoints()
+			c.deleteCheckpoints()
 		})
 	}
 }
@@ -73,7 +73,7 @@ func (c *testCluster) awaitFirstCheckpoint(id gang.ID) ganginfo.Status {
 		if s.State == gang.Running && len(s.Saved) > 0 {
 			return ""
 		}
-		return fmt.Sprintf("it is %s, at %+v: %s%s", s.State, s.Progress, s.Why, s.Reason)
+		return fmt.Sprintf("the gang is %s, at %+v: %s%s", s.State, s.Progress, s.Why, s.Reason)
 	})
 	return s
 }
@@ -85,7 +85,7 @@ func (c *testCluster) killOneRank(s ganginfo.Status) {
 func (c *testCluster) preemptGang(s ganginfo.Status) {
 	c.awaitPreemptible(s.ID)
 	requested := time.Now()
-	id := c.submit(gangFile("urgent", shape(16, 8, `tier = "interactive"`, "checkpoint {}"), brief))
+	id := c.submit(gangFile("urgent", shape(16, 8, `tier = "interactive"`, "checkpoint {}"), briefParams))
 	c.awaitState(id, waitTimeout, gang.Running, gang.Finishing, gang.Succeeded)
 	c.t.Logf("the urgent gang ran %s after its submission", time.Since(requested).Round(time.Millisecond))
 }
@@ -116,7 +116,7 @@ func (c *testCluster) sendSpotNotice(s ganginfo.Status) {
 }
 
 // deleteCheckpoints deletes the ended gangs that have checkpoints, and waits until their checkpoints are gone.
-func (c *testCluster) deletesCheckpoints() {
+func (c *testCluster) deleteCheckpoints() {
 	c.t.Helper()
 	c.eventually(waitTimeout, "checkpoints are removed", func() string {
 		left, err := os.ReadDir(filepath.Join(filepath.Dir(c.dir), "blob", "checkpoints"))

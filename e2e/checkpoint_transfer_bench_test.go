@@ -43,7 +43,7 @@ func BenchmarkCheckpointTransfer(b *testing.B) {
 	})
 	b.Run("save", func(b *testing.B) {
 		c, uploaded := startThrottledCluster(b)
-		shared := c.shellTemplate("growing", growingDirectory, "")
+		shared := c.registerShellTemplate("growing", growingDirectory, "")
 		id := c.submit(withTemplate("growing", gangFile("growing", shape(1, 1, "checkpoint {}"), "")))
 		for n, step := 1, 0; n <= 11; n++ {
 			uploaded.Store(0)
@@ -74,7 +74,7 @@ func startThrottledCluster(b *testing.B) (*testCluster, *atomic.Int64) {
 		}}, r)
 	}}, 100_000)...)
 	vars := map[string]string{"blob_url": server.URL + "&anonymous=true"}
-	return start(b, options{base: *largeCheckpointPort, clients: 1, vars: vars}), uploaded
+	return startCluster(b, clusterOptions{basePort: *largeCheckpointPort, clients: 1, vars: vars}), uploaded
 }
 
 func (c *testCluster) awaitCheckpointAfter(id gang.ID, after int) (step int) {
@@ -90,7 +90,7 @@ func (c *testCluster) awaitCheckpointAfter(id gang.ID, after int) (step int) {
 
 // timeRestore returns the time from ready lanes to the start of a resumed program.
 func (c *testCluster) timeRestore() time.Duration {
-	c.template("large", []string{c.write("large.sh", oneLargeFile)}, "var.command", "\"/bin/sh\"\nprotocol = \"none\"\ncheckpoint_signal = \"none\"")
+	c.registerVariant("large", []string{c.writeFile("large.sh", oneLargeFile)}, "var.command", "\"/bin/sh\"\nprotocol = \"none\"\ncheckpoint_signal = \"none\"")
 	id := c.submit(withTemplate("large", gangFile("large", shape(1, 1, `checkpoint { every = "5s" }`), "")))
 	c.awaitCheckpointAfter(id, 0)
 	c.run("nomad", "job", "stop", "-detach", c.dispatchedJob(id))

@@ -40,8 +40,8 @@ func BenchmarkCheckpointUpload(b *testing.B) {
 		server.ServeHTTP(w, r)
 	}}, 100_000)...)
 	vars := map[string]string{"blob_url": server.URL + "&anonymous=true"}
-	c := start(b, options{base: *largeCheckpointPort, clients: 1, vars: vars})
-	c.shellTemplate("eight", eightLargeFiles, "")
+	c := startCluster(b, clusterOptions{basePort: *largeCheckpointPort, clients: 1, vars: vars})
+	c.registerShellTemplate("eight", eightLargeFiles, "")
 	id := c.submit(withTemplate("eight", gangFile("eight", shape(1, 1, "checkpoint {}"), "")))
 	c.awaitCheckpointAfter(id, 0)
 

@@ -28,26 +28,26 @@ import (
 var everything = flag.Bool("everything", false, "add the long and the exhaustive cases, as make soak does")
 
 // clusterOptions configures a test's cluster.
-type options struct {
+type clusterOptions struct {
 	// basePort is the first of the cluster's 200 ports. Concurrent clusters need separate ranges.
-	base    int
-	clients int
-	agents  int // gangd agents; 0 means 1
-	vars    map[string]string
+	basePort int
+	clients  int
+	agents   int // gangd agents; 0 means 1
+	vars     map[string]string
 	// env is added to the environment of the agents.
 	env []string
 }
 
 // testCluster is a dev cluster that a test started.
 type testCluster struct {
-	t      testing.TB
-	root   string // the repository's root
-	dir    string // data_dir of terraform/dev
-	gangd  string // the HTTP address of the agent that receives the test's requests
-	nomad  *nomadapi.Client
-	env    []string
-	client http.Client
-	bin    string // directory of the programs
+	t        testing.TB
+	root     string // the repository's root
+	dir      string // data_dir of terraform/dev
+	gangdURL string // the HTTP address of the agent that receives the test's requests
+	nomad    *nomadapi.Client
+	env      []string
+	client   http.Client
+	bin      string // directory of the programs
 	// blobURL locates the blob store.
 	blobURL string
 	// closesIdleLanes makes awaitIdle stop idle lanes instead of waiting for lane_idle.
@@ -56,7 +56,7 @@ type testCluster struct {
 
 // startCluster applies terraform/dev and registers the reference template. The cluster is destroyed when the test
 // ends, and must leave nothing behind.
-func start(t testing.TB, o options) *testCluster {
+func startCluster(t testing.TB, o clusterOptions) *testCluster {
 	t.Helper()
 	root, err := filepath.Abs("..")
 	must(t, err)
@@ -68,14 +68,14 @@ func start(t testing.TB, o options) *testCluster {
 	// Keep the path short, because the paths of the sockets below it are limited to 107 bytes.
 	dir, err := os.MkdirTemp("", "gangd-e2e-")
 	must(t, err)
-	c := &testCluster{t: t, root: root, dir: filepath.Join(dir, "c"), gangd: fmt.Sprintf("http://127.0.0.1:%d", o.base+150)}
+	c := &testCluster{t: t, root: root, dir: filepath.Join(dir, "c"), gangdURL: fmt.Sprintf("http://127.0.0.1:%d", o.basePort+150)}
 	c.bin = filepath.Join(root, ".bin")
 	c.blobURL = "file://" + filepath.Join(dir, "blob")
 	c.client.Timeout = 30 * time.Second
 	args := []string{"-auto-approve", "-input=false", "-no-color"}
 	vars := map[string]string{
 		"data_dir": c.dir, "blob_dir": filepath.Join(dir, "blob"), "bin_dir": filepath.Join(root, ".bin"),
-		"base_port": fmt.Sprint(o.base), "clients": fmt.Sprint(o.clients), "agents": fmt.Sprint(max(1, o.agents)), "log_level": "DEBUG", "lane_idle": "0s",
+		"base_port": fmt.Sprint(o.basePort), "clients": fmt.Sprint(o.clients), "agents": fmt.Sprint(max(1, o.agents)), "log_level": "DEBUG", "lane_idle": "0s",
 		"auth": "false",
 	}
 	for name, value := range o.vars {
@@ -111,16 +111,16 @@ func start(t testing.TB, o options) *testCluster {
 	})
 	began := time.Now()
 	must(t, terraform("apply", args...))
-	t.Logf("cluster with %d clients on ports from %d: %s", o.clients, o.base, time.Since(began).Round(100*time.Millisecond))
+	t.Logf("cluster with %d clients on ports from %d: %s", o.clients, o.basePort, time.Since(began).Round(100*time.Millisecond))
 
 	c.env = append(os.Environ(),
-		"GANGD_ADDR="+c.gangd, "NOMAD_ADDR="+fmt.Sprintf("http://127.0.0.1:%d", o.base+10), "CONSUL_HTTP_ADDR="+fmt.Sprintf("http://127.0.0.1:%d", o.base))
+		"GANGD_ADDR="+c.gangdURL, "NOMAD_ADDR="+fmt.Sprintf("http://127.0.0.1:%d", o.basePort+10), "CONSUL_HTTP_ADDR="+fmt.Sprintf("http://127.0.0.1:%d", o.basePort))
 	if vars["auth"] == "true" || vars["production"] == "true" {
 		c.loadCredentials()
 	}
 	if vars["production"] == "true" {
 		c.bin = filepath.Join(c.dir, "bin")
-		c.blobURL = fmt.Sprintf("s3://gangd?endpoint=http://127.0.0.1:%d", o.base+30)
+		c.blobURL = fmt.Sprintf("s3://gangd?endpoint=http://127.0.0.1:%d", o.basePort+30)
 	}
 	c.nomad, err = nomadapi.NewClient(c.nomadConfig(c.getenv("NOMAD_ADDR")))
 	must(t, err)
@@ -214,7 +214,7 @@ func (c *testCluster) run(command string, args ...string) string {
 }
 
 // controlAgent runs terraform/dev/agent.sh for one gangd, Nomad or Consul agent. verb is stop, kill, start or pid.
-func (c *testCluster) agent(verb, name string) string {
+func (c *testCluster) controlAgent(verb, name string) string {
 	c.t.Helper()
 	out, err := exec.Command(filepath.Join(c.root, "terraform/dev/agent.sh"), verb, c.dir, name).CombinedOutput()
 	if err != nil {
@@ -225,22 +225,22 @@ func (c *testCluster) agent(verb, name string) string {
 
 // addressOf returns the HTTP address of a gangd agent.
 func (c *testCluster) addressOf(agent int) string {
-	port := strings.LastIndexByte(c.gangd, ':') + 1
-	first, _ := strconv.Atoi(c.gangd[port:])
-	return c.gangd[:port] + strconv.Itoa(first+2*agent)
+	port := strings.LastIndexByte(c.gangdURL, ':') + 1
+	first, _ := strconv.Atoi(c.gangdURL[port:])
+	return c.gangdURL[:port] + strconv.Itoa(first+2*agent)
 }
 
 // bearerTransport is an http.RoundTripper that sends a token with each request.
-type bearer string
+type bearerTransport string
 
-func (b bearer) RoundTrip(r *http.Request) (*http.Response, error) {
+func (b bearerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
 	r.Header.Set("Authorization", "Bearer "+string(b))
 	return http.DefaultTransport.RoundTrip(r)
 }
 
 // appendGPUFault injects a GPU fault by appending a line to the fault file of a simulated node.
-func (c *testCluster) fault(node, line string) {
+func (c *testCluster) appendGPUFault(node, line string) {
 	c.t.Helper()
 	f, err := os.OpenFile(filepath.Join(c.dir, node, "faults"), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
 	must(c.t, err)
@@ -250,7 +250,7 @@ func (c *testCluster) fault(node, line string) {
 
 // get sends a GET request to the API, and decodes the response.
 func (c *testCluster) get(path string, into any) error {
-	resp, err := c.client.Get(c.gangd + path)
+	resp, err := c.client.Get(c.gangdURL + path)
 	if err != nil {
 		return err
 	}
@@ -306,7 +306,7 @@ func (c *testCluster) submit(file string) gang.ID {
 // cancel cancels a gang through the Go client, which retries during a failover. The gang may have ended already.
 func (c *testCluster) cancel(id gang.ID) {
 	c.t.Helper()
-	api, err := client.New(client.Config{Address: c.gangd, HTTPClient: &c.client, RetryTimeout: waitTimeout})
+	api, err := client.New(client.Config{Address: c.gangdURL, HTTPClient: &c.client, RetryTimeout: waitTimeout})
 	must(c.t, err)
 	// Cleanups call this after the test's context has ended.
 	if _, err := api.Cancel(context.Background(), string(id)); err != nil && client.ErrorCode(err) != client.CodeEnded {
@@ -333,7 +333,7 @@ func (c *testCluster) nodes() []client.NodeStatus {
 func (c *testCluster) eventually(within time.Duration, what string, done func() (missing string)) {
 	c.t.Helper()
 	for began := time.Now(); ; {
-		asked := time.Now()
+		pollStarted := time.Now()
 		missing := done()
 		if missing == "" {
 			return
@@ -341,7 +341,7 @@ func (c *testCluster) eventually(within time.Duration, what string, done func() 
 		if time.Since(began) > within {
 			c.t.Fatalf("waiting for %q timed out after %s: %s", what, within, missing)
 		}
-		time.Sleep(min(20*time.Millisecond+time.Since(began)/25+3*time.Since(asked), 300*time.Millisecond))
+		time.Sleep(min(20*time.Millisecond+time.Since(began)/25+3*time.Since(pollStarted), 300*time.Millisecond))
 	}
 }
 
@@ -359,7 +359,7 @@ func (c *testCluster) awaitState(id gang.ID, within time.Duration, states ...gan
 		if s.State.Terminal() {
 			c.t.Fatalf("gang %s is %s: %s", id, s.State, s.Why)
 		}
-		return fmt.Sprintf("it is %s (attempt %d): %s%s", s.State, s.Attempt, s.Why, s.Reason)
+		return fmt.Sprintf("the gang is %s (attempt %d): %s%s", s.State, s.Attempt, s.Why, s.Reason)
 	})
 	return s
 }

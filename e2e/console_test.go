@@ -24,14 +24,14 @@ const markup = "<img src=x><u>text</u>"
 // consoleTest holds one browser tab, and the gangs that it displays.
 type consoleTest struct {
 	*testCluster
-	tab    context.Context
-	faults *uitest.PageErrors
+	tab        context.Context
+	pageErrors *uitest.PageErrors
 	// Tenant studio owns all of these gangs except the queued one, which belongs to tenant research.
 	succeeded, failed, running, queued gang.ID
 }
 
 // testConsole uses the operator console in Chromium, with two nodes and with tokens.
-func console(t *testing.T, cluster *testCluster) {
+func testConsole(t *testing.T, cluster *testCluster) {
 	c := &consoleTest{testCluster: cluster}
 	t.Cleanup(func() { c.awaitIdle(waitTimeout) }) // runs after the cleanups that cancel the gangs
 	c.submitGangs()
@@ -40,7 +40,7 @@ func console(t *testing.T, cluster *testCluster) {
 	faults, err := uitest.Watch(tab)
 	must(t, err)
 	c.tab = tab
-	c.faults = faults
+	c.pageErrors = faults
 
 	c.do("sign-in", uitest.On(uitest.Desktop), c.open(""), uitest.SignIn("wrong"), uitest.Shows("form", "invalid"))
 	c.do("overview", c.signIn("operator.token"), uitest.MapDrawn(), uitest.Shows(".legend", "studio 2"))
@@ -56,13 +56,13 @@ func console(t *testing.T, cluster *testCluster) {
 }
 
 func (c *consoleTest) submitGangs() {
-	c.succeeded = c.submitFor("studio", "draft", shape(2, 2), brief)
+	c.succeeded = c.submitFor("studio", "draft", shape(2, 2), briefParams)
 	c.awaitState(c.succeeded, waitTimeout, gang.Succeeded)
-	c.failed = c.submitFor("studio", "typo", shape(2, 2), brief+fmt.Sprintf("%q = 1", markup))
+	c.failed = c.submitFor("studio", "typo", shape(2, 2), briefParams+fmt.Sprintf("%q = 1", markup))
 	c.awaitState(c.failed, waitTimeout, gang.Failed)
-	c.running = c.submitFor("studio", "render", shape(2, 2, `estimate = "15m"`, `checkpoint { every = "2s" }`), small+"steps = 1000\nstep_ms = 900")
+	c.running = c.submitFor("studio", "render", shape(2, 2, `estimate = "15m"`, `checkpoint { every = "2s" }`), smallParams+"steps = 1000\nstep_ms = 900")
 	c.awaitState(c.running, waitTimeout, gang.Running)
-	c.queued = c.submitFor("research", "train", shape(16, 8, `tier = "background"`), long)
+	c.queued = c.submitFor("research", "train", shape(16, 8, `tier = "background"`), longParams)
 }
 
 func (c *consoleTest) submitFor(tenant, name, attributes, params string) gang.ID {
@@ -77,13 +77,13 @@ func (c *consoleTest) do(name string, steps ...uitest.Action) {
 	ctx, cancel := context.WithTimeout(c.tab, 2*waitTimeout)
 	defer cancel()
 	steps = append(steps, uitest.Absent("u, img[src=x]"), uitest.Shot(*screenshotDir, "console-"+name))
-	if err := errors.Join(chromedp.Do(ctx, chromedp.Steps(steps...)), c.faults.Err()); err != nil {
+	if err := errors.Join(chromedp.Do(ctx, chromedp.Steps(steps...)), c.pageErrors.Err()); err != nil {
 		c.t.Fatalf("%s: %v", name, err)
 	}
 }
 
 func (c *consoleTest) open(path string) uitest.Action {
-	return chromedp.Navigate(c.gangd + "/ui/cluster" + path)
+	return chromedp.Navigate(c.gangdURL + "/ui/cluster" + path)
 }
 
 func (c *consoleTest) openGang(id gang.ID) uitest.Action { return c.open("/gangs/" + string(id)) }
@@ -170,7 +170,7 @@ func (c *consoleTest) readReports() {
 }
 
 func (c *consoleTest) followPipeline() {
-	file := gangFile("upscale", shape(1, 1, `tenant = "studio"`, `array = "0-2"`, fmt.Sprintf("after = [%q]", c.running)), brief)
+	file := gangFile("upscale", shape(1, 1, `tenant = "studio"`, `array = "0-2"`, fmt.Sprintf("after = [%q]", c.running)), briefParams)
 	accepted, err := c.clientAs("operator.token").SubmitFile(c.t.Context(), []byte(file))
 	must(c.t, err)
 	c.do("dependant", c.openGang(gang.ID(accepted.Gangs[0].ID)), uitest.Shows("[data-key=Dependencies] a", string(c.running)))

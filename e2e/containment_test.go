@@ -29,7 +29,7 @@ type containment struct {
 func TestContainment(t *testing.T) {
 	waitInQueue(t)
 	mount := startFileServer(t, "--multithreaded", "--write-rate=100")
-	cluster := start(t, options{base: containmentPort, clients: 2, vars: map[string]string{"lane_idle": "5m", "protected": protected.String()}})
+	cluster := startCluster(t, clusterOptions{basePort: containmentPort, clients: 2, vars: map[string]string{"lane_idle": "5m", "protected": protectedTime.String()}})
 	cluster.unprivilegedUser()
 	cluster.run("nomad", "job", "run", "jobspecs/custom/custom.nomad.hcl")
 	cluster.run("nomad", "job", "run", "jobspecs/jobspec/jobspec.nomad.hcl")
@@ -43,29 +43,29 @@ func TestContainment(t *testing.T) {
 			test(c)
 		})
 	}
-	run("slow cancel", containment.slowCancel)
-	run("stuck process", containment.stuckProcess)
-	run("hung mount", containment.hungMount)
-	run("warm lanes", containment.keepsWarmLanes)
-	run("dead node", containment.deadNode)
-	run("lost writer", containment.lostWriter)
-	run("diverging programs", containment.divergingPrograms)
+	run("slow cancel", containment.testSlowCancel)
+	run("stuck process", containment.testStuckProcess)
+	run("hung mount", containment.testHungMount)
+	run("warm lanes", containment.testKeepsWarmLanes)
+	run("dead node", containment.testDeadNode)
+	run("lost writer", containment.testLostWriter)
+	run("diverging programs", containment.testDivergingPrograms)
 }
 
 // submitScript submits a shell command of a tenant, on one GPU.
-func (c containment) script(tenant, command string, attributes ...string) gang.ID {
+func (c containment) submitScript(tenant, command string, attributes ...string) gang.ID {
 	c.t.Helper()
 	common := fmt.Sprintf("tenant = %q\ngpus = 1\nargs = [\"-c\", %q]\n", tenant, command)
 	return c.submit(scriptGang(tenant, "custom", common+strings.Join(attributes, "\n")))
 }
 
-func (c containment) runningScript(tenant, command string, attributes ...string) ganginfo.Status {
+func (c containment) startScript(tenant, command string, attributes ...string) ganginfo.Status {
 	c.t.Helper()
-	return c.awaitState(c.script(tenant, command, attributes...), waitTimeout, gang.Running)
+	return c.awaitState(c.submitScript(tenant, command, attributes...), waitTimeout, gang.Running)
 }
 
 // requireOtherTenantRuns requires that another tenant's gang is placed as soon as it is submitted, and succeeds.
-func (c containment) otherTenantRuns(gpus int) {
+func (c containment) requireOtherTenantRuns(gpus int) {
 	c.t.Helper()
 	file := scriptGang("bystander", "custom", fmt.Sprintf("tenant = \"bystander\"\ngpus = %d\ngpus_per_node = %[1]d", gpus))
 	id := c.submit(file)
@@ -80,15 +80,15 @@ func (c containment) otherTenantRuns(gpus int) {
 func (c containment) requireState(id gang.ID, want gang.State) {
 	c.t.Helper()
 	if s := c.status(id); s.State != want {
-		c.t.Fatalf("want %s: %s", want, describe(s))
+		c.t.Fatalf("want %s: %s", want, describeGang(s))
 	}
 }
 
 // testSlowCancel cancels a job whose SIGTERM handler runs until the test lets it end.
-func (c containment) slowCancel() {
+func (c containment) testSlowCancel() {
 	done := filepath.Join(c.mount.export, "cleaned-up")
 	script := fmt.Sprintf("trap 'until [ -e %s ]; do sleep 0.1; done; exit' TERM; echo ready; while :; do sleep 1 & wait; done", done)
-	job := c.write("trial.nomad.hcl", fmt.Sprintf(`job "trial" {
+	job := c.writeFile("trial.nomad.hcl", fmt.Sprintf(`job "trial" {
   type = "batch"
   task "trial" {
     driver       = "raw_exec"
@@ -107,20 +107,20 @@ func (c containment) slowCancel() {
 	id := gang.ID(printed[len(printed)-1])
 	c.eventually(waitTimeout, "the job has set its trap", func() string {
 		log, _ := c.tryRun("gangd", "logs", string(id)) // the command fails until the job starts
-		return missingUnless(strings.Contains(log, "ready"), "its log is %q", log)
+		return missingUnless(strings.Contains(log, "ready"), "the log is %q", log)
 	})
 
 	c.cancel(id)
-	c.otherTenantRuns(8)
+	c.requireOtherTenantRuns(8)
 	c.requireState(id, gang.Stopping)
 	must(c.t, os.WriteFile(done, nil, 0o644))
 	c.awaitState(id, waitTimeout, gang.Cancelled)
 }
 
 // testStuckProcess cancels a gang during a write that the file server has accepted, and which no signal can interrupt.
-func (c containment) stuckProcess() {
+func (c containment) testStuckProcess() {
 	dd := fmt.Sprintf("dd if=/dev/zero of=%s/stuck bs=1000", c.mount.path)
-	id := c.runningScript("writer", dd).ID
+	id := c.startScript("writer", dd).ID
 	c.eventually(waitTimeout, "the write has begun", func() string {
 		for _, p := range processes() {
 			if p.cmdline == dd && inSystemCall(p, unix.SYS_WRITE) {
@@ -132,7 +132,7 @@ func (c containment) stuckProcess() {
 
 	c.cancel(id)
 	c.mount.hang()
-	c.otherTenantRuns(8)
+	c.requireOtherTenantRuns(8)
 	if held := c.gpusHeldBy(id); held != 1 {
 		c.t.Errorf("the stuck gang holds %d GPUs, want 1", held)
 	}
@@ -157,27 +157,27 @@ func (c containment) gpusHeldBy(id gang.ID) (held int) {
 }
 
 // testHungMount stops the file server while one tenant cancels its trials, as early stopping does.
-func (c containment) hungMount() {
+func (c containment) testHungMount() {
 	var trials []gang.ID
 	for range 3 {
-		trials = append(trials, c.runningScript("sweep", "sleep 600").ID)
+		trials = append(trials, c.startScript("sweep", "sleep 600").ID)
 	}
 	c.mount.hang()
-	user := c.runningScript("user", "touch "+c.mount.path+"/result").ID
-	starter := c.script("starter", "true", "infra_retries = 0", fmt.Sprintf("work_dir = %q", c.mount.path))
+	user := c.startScript("user", "touch "+c.mount.path+"/result").ID
+	starter := c.submitScript("starter", "true", "infra_retries = 0", fmt.Sprintf("work_dir = %q", c.mount.path))
 	for _, id := range trials {
 		c.cancel(id)
-		c.otherTenantRuns(1)
+		c.requireOtherTenantRuns(1)
 		c.awaitState(id, waitTimeout, gang.Cancelled)
 	}
 	c.eventually(waitTimeout, "doctor names the mount", func() string {
 		out, _ := c.doctor() // doctor fails if it finds a problem
-		return missingUnless(strings.Contains(out, "mount "+c.mount.path+": it does not respond on client-0, client-1"), "it prints %s", out)
+		return missingUnless(strings.Contains(out, "mount "+c.mount.path+": it does not respond on client-0, client-1"), "the output is %s", out)
 	})
 	c.requireState(user, gang.Running)
 	c.eventually(waitTimeout, "a start in the mount is retried", func() string {
 		s := c.status(starter)
-		return missingUnless(s.Attempt > 1, "%s", describe(s))
+		return missingUnless(s.Attempt > 1, "%s", describeGang(s))
 	})
 
 	c.mount.resume()
@@ -185,11 +185,11 @@ func (c containment) hungMount() {
 	c.awaitState(starter, waitTimeout, gang.Succeeded)
 	c.eventually(waitTimeout, "doctor no longer names the mount", func() string {
 		out, _ := c.doctor()
-		return missingUnless(!strings.Contains(out, c.mount.path), "it prints %s", out)
+		return missingUnless(!strings.Contains(out, c.mount.path), "the output is %s", out)
 	})
 }
 
-func (c containment) keepsWarmLanes() {
+func (c containment) testKeepsWarmLanes() {
 	render := func(tier, params string) gang.ID {
 		return c.submit(gangFile(tier, shape(16, 8, fmt.Sprintf("tier = %q", tier)), params))
 	}
@@ -200,15 +200,15 @@ func (c containment) keepsWarmLanes() {
 			}
 		}
 	}
-	background := c.awaitFirstStep(render("background", long))
+	background := c.awaitFirstStep(render("background", longParams))
 	c.awaitPreemptible(background.ID)
-	preemptor := c.awaitFirstStep(render("interactive", long))
+	preemptor := c.awaitFirstStep(render("interactive", longParams))
 	requireWarm("a preemption", background, preemptor)
 
 	c.cancel(background.ID)
 	c.cancel(preemptor.ID)
 	c.awaitState(preemptor.ID, waitTimeout, gang.Cancelled)
-	requireWarm("a cancel", preemptor, c.awaitState(render("production", brief), waitTimeout, gang.Succeeded))
+	requireWarm("a cancel", preemptor, c.awaitState(render("production", briefParams), waitTimeout, gang.Succeeded))
 }
 
 // firstAttemptWaits runs until it is stopped, and succeeds immediately when it is restarted.
@@ -230,12 +230,12 @@ func (c containment) onVictimNode(start func()) {
 	c.eventually(waitTimeout, "client-1 is ready", func() string { return c.notReadyReason("client-1") })
 }
 
-func (c containment) deadNode() {
+func (c containment) testDeadNode() {
 	var training, cancelled, sweep gang.ID
 	c.onVictimNode(func() {
-		training = c.runningScript("train", firstAttemptWaits, shortLostAfter, "checkpoint {}").ID
-		cancelled = c.runningScript("alice", "sleep 600").ID
-		sweep = c.script("sweep", `[ "$GANGD_ARRAY_INDEX" -ge 2 ] || `+firstAttemptWaits, shortLostAfter, `array = "0-3%2"`)
+		training = c.startScript("train", firstAttemptWaits, shortLostAfter, "checkpoint {}").ID
+		cancelled = c.startScript("alice", "sleep 600").ID
+		sweep = c.submitScript("sweep", `[ "$GANGD_ARRAY_INDEX" -ge 2 ] || `+firstAttemptWaits, shortLostAfter, `array = "0-3%2"`)
 		for _, element := range c.elements(sweep)[:2] {
 			c.awaitState(element.ID, waitTimeout, gang.Running)
 		}
@@ -245,9 +245,9 @@ func (c containment) deadNode() {
 
 	c.cancel(cancelled)
 	c.awaitState(cancelled, waitTimeout, gang.Cancelled)
-	c.otherTenantRuns(1)
+	c.requireOtherTenantRuns(1)
 	if s := c.awaitState(training, waitTimeout, gang.Succeeded); s.Attempt != 2 || s.OutputWarning != "" {
-		c.t.Errorf("want a second attempt without a warning, got %q: %s", s.OutputWarning, describe(s))
+		c.t.Errorf("want a second attempt without a warning, got %q: %s", s.OutputWarning, describeGang(s))
 	}
 	for _, element := range c.elements(sweep) {
 		c.awaitState(element.ID, waitTimeout, gang.Succeeded)
@@ -265,16 +265,16 @@ func (c containment) elements(array gang.ID) []ganginfo.Status {
 
 // testLostWriter loses the node of a gang whose tier has an unlimited lost_writer_wait. The gang must stay queued
 // until the node returns, which it does with a different GPU board.
-func (c containment) lostWriter() {
+func (c containment) testLostWriter() {
 	c.configOf("gangd-0").reload("tier \"careful\" {\npriority = 250\nlost_writer_wait = \"unlimited\"\n}")
 	var id gang.ID
-	c.onVictimNode(func() { id = c.runningScript("writer", firstAttemptWaits, shortLostAfter, `tier = "careful"`).ID })
+	c.onVictimNode(func() { id = c.startScript("writer", firstAttemptWaits, shortLostAfter, `tier = "careful"`).ID })
 	c.powerOff(victimNode)
 	c.eventually(waitTimeout, "the gang waits for its node", func() string {
 		s := c.status(id)
-		return missingUnless(s.Code == client.WaitHeld && strings.Contains(s.Reason, victimNode), "%s", describe(s))
+		return missingUnless(s.Code == client.WaitHeld && strings.Contains(s.Reason, victimNode), "%s", describeGang(s))
 	})
-	c.otherTenantRuns(8)
+	c.requireOtherTenantRuns(8)
 	c.requireState(id, gang.Queued)
 
 	config := filepath.Join(c.dir, victimNode, "agent.hcl")
@@ -286,10 +286,10 @@ func (c containment) lostWriter() {
 
 var mockNodeSetting = regexp.MustCompile(`mock_node *= "`)
 
-func (c containment) divergingPrograms() {
+func (c containment) testDivergingPrograms() {
 	diverging := func(name, attributes string, attempt int) gang.ID {
 		nan := fmt.Sprintf("steps = 6\nstep_ms = 100\nnan = { rank = 1, step = 2, attempt = %d }\n", attempt)
-		return c.submit(gangFile(name, attributes+"\ntenant = \"alice\"", small+nan))
+		return c.submit(gangFile(name, attributes+"\ntenant = \"alice\"", smallParams+nan))
 	}
 	requireQuarantined := func(limit int) {
 		var quarantine client.Quarantine
@@ -307,5 +307,5 @@ func (c containment) divergingPrograms() {
 		c.awaitState(trial.ID, 2*waitTimeout, gang.Succeeded)
 	}
 	requireQuarantined(2)
-	c.otherTenantRuns(2)
+	c.requireOtherTenantRuns(2)
 }

@@ -13,46 +13,46 @@ import (
 func TestCoreGangs(t *testing.T) {
 	waitInQueue(t)
 	c := startGangsCluster(t)
-	c.runParts(t, scenarioParts(0, slices.Concat(placementScenarios, lifecycleScenarios, inputScenarios)...)...)
-	c.runParts(t, scenarioParts(2, preemptionScenarios...)...)
-	c.runParts(t,
-		part{"run in images", 1, containerImages},
-		part{"detect faulty ranks", 2, detectsFaultyRanks},
-		part{"are accounted", 1, accounting})
+	c.runSubtests(t, scenarioSubtests(0, slices.Concat(placementScenarios, lifecycleScenarios, inputScenarios)...)...)
+	c.runSubtests(t, scenarioSubtests(2, preemptionScenarios...)...)
+	c.runSubtests(t,
+		subtest{name: "run in images", nodes: 1, run: testContainerImages},
+		subtest{name: "detect faulty ranks", nodes: 2, run: testDetectsFaultyRanks},
+		subtest{name: "are accounted", nodes: 1, run: testAccounting})
 }
 
 // TestCoreLanes covers warm lanes, access control, Nomad jobspecs, monitoring and the video API.
 func TestCoreLanes(t *testing.T) {
 	waitInQueue(t)
 	c := startLanesCluster(t)
-	c.runParts(t,
-		part{"are warm", 1, warmLanes},
-		part{"token access", 0, tokenAccess},
-		part{"are preempted across tenants", 1, preemptionAcrossTenants},
-		part{"are monitored", 1, monitoring(fmt.Sprint("127.0.0.1:", lanesPort+195))},
-		part{"a cancelled jobspec keeps its output", 0, cancelledJobKeepsItsOutput},
-		part{"no result is lost", 0, noResultIsLost},
-		part{"drains wait for uploads", 0, drainsWaitForUploads},
-		part{"a jobspec resumes its shards", 0, shardsResumeTheirOwnState},
-		part{"exec", 0, execInLanes},
-		part{"logs show unfinished lines", 0, unfinishedLinesInLogs},
-		part{"secrets are masked", 0, secretsAreMasked},
-		part{"forward", 0, forwardsOwnPorts},
-		part{"run", 0, runCommands},
-		part{"names select own gangs", 0, namesSelectOwnGangs},
-		part{"videos through the Node SDK", 0, func(t *testing.T, c *testCluster) { c.nodeSDK(t) }},
-		part{"videos through the Python SDK", 0, func(t *testing.T, c *testCluster) { c.pythonSDK(t) }},
-		part{"videos are deleted everywhere", 0, func(t *testing.T, c *testCluster) { c.deletionRemovesThePrompt(t) }},
-		part{"videos are validated on the nodes", 1, c.decoder.validatedOnNodes})
+	c.runSubtests(t,
+		subtest{name: "are warm", nodes: 1, run: testWarmLanes},
+		subtest{name: "token access", run: testTokenAccess},
+		subtest{name: "are preempted across tenants", nodes: 1, run: testPreemptionAcrossTenants},
+		subtest{name: "are monitored", nodes: 1, run: monitoringTest(fmt.Sprint("127.0.0.1:", lanesPort+195))},
+		subtest{name: "a cancelled jobspec keeps its output", run: testCancelledJobKeepsItsOutput},
+		subtest{name: "no result is lost", run: testNoResultIsLost},
+		subtest{name: "drains wait for uploads", run: testDrainsWaitForUploads},
+		subtest{name: "a jobspec resumes its shards", run: testShardsResumeTheirOwnState},
+		subtest{name: "exec", run: testExecInLanes},
+		subtest{name: "logs show unfinished lines", run: testUnfinishedLinesInLogs},
+		subtest{name: "secrets are masked", run: testSecretsAreMasked},
+		subtest{name: "forward", run: testForwardsOwnPorts},
+		subtest{name: "run", run: testRunCommands},
+		subtest{name: "names select own gangs", run: testNamesSelectOwnGangs},
+		subtest{name: "videos through the Node SDK", run: func(t *testing.T, c *testCluster) { c.testNodeSDK(t) }},
+		subtest{name: "videos through the Python SDK", run: func(t *testing.T, c *testCluster) { c.testPythonSDK(t) }},
+		subtest{name: "videos are deleted everywhere", run: func(t *testing.T, c *testCluster) { c.testDeletionRemovesPrompt(t) }},
+		subtest{name: "videos are validated on the nodes", nodes: 1, run: c.decoder.testValidatedOnNodes})
 }
 
 // TestCoreFailover covers identical resumes from checkpoints, and the loss of the leader.
 func TestCoreFailover(t *testing.T) {
 	waitInQueue(t)
 	c, _ := startChaosCluster(t)
-	c.runParts(t,
-		part{"gangs save their state", 3, checkpoints},
-		part{"leaders fail", 2, leadersFail},
-		part{"pipelines continue", 0, pipelineAcrossFailover},
-		part{"followers reload", 0, reloadFollowers})
+	c.runSubtests(t,
+		subtest{name: "gangs save their state", nodes: 3, run: testCheckpoints},
+		subtest{name: "leaders fail", nodes: 2, run: testLeaderFailures},
+		subtest{name: "pipelines continue", run: testPipelineAcrossFailover},
+		subtest{name: "followers reload", run: testReloadFollowers})
 }

@@ -46,7 +46,7 @@ func TestCoreDevWithSudo(t *testing.T) {
 	i.run(i.asUser("gangd", "token", "create", "-tenant", "colleague"))
 	(&testCluster{t: t}).eventually(waitTimeout, "doctor recommends tenant limits", func() string {
 		report := i.run(i.asUser("gangd", "doctor"))
-		return missingUnless(strings.Contains(report, "every tenant may"), "it says %s", report)
+		return missingUnless(strings.Contains(report, "every tenant may"), "the output is %s", report)
 	})
 
 	earlier := i.credentials()
@@ -54,8 +54,8 @@ func TestCoreDevWithSudo(t *testing.T) {
 	must(t, dev.Wait())
 	dev, _ = sudo.startDev("-nodes", "1", "-data-dir", dataDir)
 	i.run(i.asUser("gangd", "download", "done", "results"))
-	wantOutput(t, i.run(i.asUser("cat", "results/model.pt")), "weights")
-	wantOutput(t, i.run(i.withTokens("nomad", "job", "inspect", "ddim")), "64MiB")
+	requireSubstrings(t, i.run(i.asUser("cat", "results/model.pt")), "weights")
+	requireSubstrings(t, i.run(i.withTokens("nomad", "job", "inspect", "ddim")), "64MiB")
 	for _, command := range []string{"gangd nodes", "nomad node status", "consul kv get gangd/epoch"} {
 		if out, err := i.asUser("sh", "-c", earlier.Exports()+command).CombinedOutput(); err == nil {
 			t.Errorf("%s accepts a token of the earlier run:\n%s", command, out)
@@ -73,7 +73,7 @@ func (i *installation) awaitLog(gang, text string) {
 	i.t.Helper()
 	(&testCluster{t: i.t}).eventually(waitTimeout, gang+" prints "+text, func() string {
 		log, _ := i.asUser("gangd", "logs", gang).CombinedOutput() // the gang has no log until it starts
-		return missingUnless(strings.Contains(string(log), text), "its log is %s", log)
+		return missingUnless(strings.Contains(string(log), text), "the log is %s", log)
 	})
 }
 
@@ -82,7 +82,7 @@ func (i *installation) awaitLog(gang, text string) {
 func (i *installation) checkOnlyTheOwnerIsAdmitted(banner string) {
 	t := i.t
 	credentials := i.credentials()
-	wantOutput(t, banner, i.address()+"/ui/#token="+credentials.GangdToken)
+	requireSubstrings(t, banner, i.address()+"/ui/#token="+credentials.GangdToken)
 	i.run(i.withTokens("sh", "-ec", "gangd nodes; nomad node status; consul kv get gangd/epoch"))
 	requireTokens(t, i.port)
 
@@ -97,7 +97,7 @@ func (i *installation) checkOnlyTheOwnerIsAdmitted(banner string) {
 	must(t, os.Mkdir(i.dir+"/home/caller", 0o755))
 	must(t, os.Link(i.dir+"/usr/bin/gangd", i.dir+"/home/caller/gangd"))
 	printed := i.run(i.asUser("gangd", "run", "-project", "caller", "--", "sh", "-c", "PATH=$PWD:$PATH; "+job))
-	wantOutput(t, printed, "a token is required")
+	requireSubstrings(t, printed, "a token is required")
 
 	must(t, os.WriteFile(i.dir+"/home/caller/dev.log", []byte(banner), 0o644))
 	if out, err := i.asUser("gangd", "run", "-project", "caller", "--", "true").CombinedOutput(); err == nil || !strings.Contains(string(out), "dev.log") {

@@ -13,7 +13,7 @@ import (
 
 // testGPUFaults checks that XIDs and failed probes take GPUs out of service, and that recovery returns them. A
 // throttled GPU is reported, but stays healthy.
-func (c *testCluster) gpuFaults(t *testing.T, _ referenceVideo) {
+func (c *testCluster) testGPUFaults(t *testing.T, _ referenceVideo) {
 	c = c.with(t)
 	c.injectGPUFault("client-0", "xid 119 gpu 3", 3)
 	c.injectGPUFault("client-1", "xid 79 gpu 0", 0, 1, 2, 3, 4, 5, 6, 7)
@@ -33,16 +33,16 @@ func (c *testCluster) gpuFaults(t *testing.T, _ referenceVideo) {
 	want := "needs 32 GPUs (4 nodes x 8); 23 of 23 usable H100-80GB are free; it cannot start until unavailable nodes or GPUs recover"
 	c.eventually(waitTimeout, "the gang of 32 reports its wait reason", func() string {
 		if s := c.status(all); s.State != gang.Queued || s.Code != client.WaitCapacity || s.Reason != want {
-			return fmt.Sprintf("it is %s with code %s and the reason %q", s.State, s.Code, s.Reason)
+			return fmt.Sprintf("the gang is %s with code %s and the reason %q", s.State, s.Code, s.Reason)
 		}
 		return ""
 	})
-	c.unhealthyInNomad("client-0", 3)
-	c.unhealthyInNomad("client-1", 0, 1, 2, 3, 4, 5, 6, 7)
+	c.awaitUnhealthyInNomad("client-0", 3)
+	c.awaitUnhealthyInNomad("client-1", 0, 1, 2, 3, 4, 5, 6, 7)
 
 	began := time.Now()
-	c.fault("client-0", "recover gpu 3")
-	c.fault("client-1", "recover all")
+	c.appendGPUFault("client-0", "recover gpu 3")
+	c.appendGPUFault("client-1", "recover all")
 	s := c.awaitState(all, waitTimeout, gang.Running, gang.Finishing, gang.Succeeded)
 	t.Logf("the gang of 32 started %s after the recovery", time.UnixMilli(s.Times.Started).Sub(began).Round(10*time.Millisecond))
 	if s.Members.GPUs() != 32 {
@@ -52,8 +52,8 @@ func (c *testCluster) gpuFaults(t *testing.T, _ referenceVideo) {
 	c.awaitIdle(time.Minute)
 
 	c.injectGPUFault("client-0", "remap pending gpu 5", 5)
-	c.fault("client-0", "recover gpu 5")
-	c.fault("client-0", "throttle heat gpu 2")
+	c.appendGPUFault("client-0", "recover gpu 5")
+	c.appendGPUFault("client-0", "throttle heat gpu 2")
 	c.eventually(waitTimeout, "Nomad shows the slow GPU", func() string {
 		out := c.run("nomad", "node", "status", "-stats", c.nomadNode("client-0").ID)
 		if n := strings.Count(out, "hardware thermal slowdown"); n != 1 || !strings.Contains(out, "Power usage") {
@@ -66,14 +66,14 @@ func (c *testCluster) gpuFaults(t *testing.T, _ referenceVideo) {
 			t.Errorf("GPU %d is unhealthy, want healthy: %s", g.Index, g.Reason)
 		}
 	}
-	c.fault("client-0", "throttle none gpu 2")
+	c.appendGPUFault("client-0", "throttle none gpu 2")
 }
 
 // injectGPUFault injects a fault, and waits until gangd reports the given GPUs as unhealthy. BenchmarkReactions times that.
 func (c *testCluster) injectGPUFault(node, line string, want ...int) {
 	c.t.Helper()
 	began := time.Now()
-	c.fault(node, line)
+	c.appendGPUFault(node, line)
 	c.eventually(waitTimeout, fmt.Sprintf("gangd knows of %q on %s", line, node), func() string {
 		var bad []int
 		for _, g := range c.node(node).GPUs {
@@ -90,7 +90,7 @@ func (c *testCluster) injectGPUFault(node, line string, want ...int) {
 }
 
 // awaitUnhealthyInNomad waits until Nomad's servers know which GPUs are unhealthy.
-func (c *testCluster) unhealthyInNomad(node string, want ...int) {
+func (c *testCluster) awaitUnhealthyInNomad(node string, want ...int) {
 	c.t.Helper()
 	began := time.Now()
 	index := make(map[string]int)

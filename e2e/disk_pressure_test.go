@@ -17,7 +17,7 @@ import (
 )
 
 // testDiskPressure fills a node's disk while another tenant's gang runs there.
-func diskPressure(t *testing.T, c *testCluster) {
+func testDiskPressure(t *testing.T, c *testCluster) {
 	const node = "client-0"
 	c.awaitIdle(waitTimeout) // the mount would hide the files of open lanes
 	allocs := filepath.Join(c.dir, node, "data", "alloc")
@@ -64,7 +64,7 @@ func diskPressure(t *testing.T, c *testCluster) {
 	c.eventually(waitTimeout, "a checkpoint", func() string { return missingUnless(len(c.status(hog).Saved) > 0, "none is committed") })
 	proceed(hog)
 	wantAttempts(c.awaitState(hog, waitTimeout, gang.Failed), "disk_exceeded", 1)
-	c.contains(c.run("gangd", "status", string(hog)), "filled the node's disk", "ephemeral_disk")
+	c.requireContains(c.run("gangd", "status", string(hog)), "filled the node's disk", "ephemeral_disk")
 	output := filepath.Join(t.TempDir(), "output")
 	c.run("gangd", "download", "-partial", string(hog), output)
 	if kept, err := os.ReadFile(filepath.Join(output, "result")); string(kept) != "kept\n" {

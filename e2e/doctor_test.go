@@ -27,7 +27,7 @@ func (c *testCluster) doctor(args ...string) (out string, err error) {
 	c.eventually(waitTimeout, "doctor reports no silent node", func() string {
 		out, err = c.tryRun("gangd", append([]string{"doctor"}, args...)...)
 		out = withoutWarnings(out)
-		return missingUnless(!strings.Contains(out, "node is silent"), "it prints %s", out)
+		return missingUnless(!strings.Contains(out, "node is silent"), "the output is %s", out)
 	})
 	return out, err
 }
@@ -40,7 +40,7 @@ func withoutWarnings(out string) string {
 }
 
 // requireDoctorFixes requires that gangd doctor -fix repairs n findings. Silent nodes are the only other findings allowed.
-func (c *testCluster) doctorFixes(n int) {
+func (c *testCluster) requireDoctorFixes(n int) {
 	c.t.Helper()
 	out, err := c.tryRun("gangd", "doctor", "-fix", "-json")
 	out = withoutWarnings(out)
@@ -51,7 +51,7 @@ func (c *testCluster) doctorFixes(n int) {
 }
 
 // requireNoRepairsDuring runs gangd doctor repeatedly while churn runs, and requires that it never suggests a repair.
-func (c *testCluster) doctorFindsNoOrphans(churn func()) {
+func (c *testCluster) requireNoRepairsDuring(churn func()) {
 	ctx, stop := context.WithCancel(c.t.Context())
 	var doctor sync.WaitGroup
 	defer doctor.Wait()
@@ -79,23 +79,23 @@ func (c *testCluster) checkDoctorRepairs() {
 	job.ParameterizedJob = &nomadapi.ParameterizedJobConfig{}
 	_, _, err := c.nomad.Jobs().Register(job, nil)
 	must(c.t, err)
-	left := filepath.Join(filepath.Dir(c.dir), "blob", "checkpoints", "left-00000000", "0001-000001")
-	must(c.t, os.MkdirAll(left, 0o755))
-	must(c.t, os.WriteFile(filepath.Join(left, "x.state"), []byte("x"), 0o644))
+	orphan := filepath.Join(filepath.Dir(c.dir), "blob", "checkpoints", "left-00000000", "0001-000001")
+	must(c.t, os.MkdirAll(orphan, 0o755))
+	must(c.t, os.WriteFile(filepath.Join(orphan, "x.state"), []byte("x"), 0o644))
 
 	out, err := c.doctor()
 	if err == nil || strings.Count(out, "\n") != 1 || !strings.Contains(out, stray) {
 		c.t.Errorf("doctor returned %v, want one finding, for the stray job:\n%s", err, out)
 	}
-	c.doctorFixes(1)
+	c.requireDoctorFixes(1)
 	if out, err := c.doctor("-json"); err != nil || !strings.Contains(out, `"findings": []`) {
 		c.t.Errorf("doctor still has findings after the repair:\n%s", out)
 	}
 	if slices.Contains(c.laneJobs(), stray) {
 		c.t.Errorf("the stray job is still among the lane jobs %v", c.laneJobs())
 	}
-	if _, err := os.Stat(left); err != nil { // doctor must keep the checkpoint, because its gang's record may yet be restored
+	if _, err := os.Stat(orphan); err != nil { // doctor must keep the checkpoint, because its gang's record may yet be restored
 		c.t.Errorf("the checkpoint is gone: %v", err)
 	}
-	must(c.t, os.RemoveAll(filepath.Dir(left)))
+	must(c.t, os.RemoveAll(filepath.Dir(orphan)))
 }

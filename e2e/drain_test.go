@@ -24,7 +24,7 @@ gang "drained" {
 }`
 
 // testDrainsWaitForUploads drains a node that has the only copy of a gang's files, because the store is unavailable.
-func drainsWaitForUploads(t *testing.T, c *testCluster) {
+func testDrainsWaitForUploads(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	c.run("nomad", "job", "run", "-detach", "jobspecs/jobspec/jobspec.nomad.hcl")
 	t.Run("the gang ends during the drain", func(t *testing.T) {
@@ -83,6 +83,6 @@ func (c *testCluster) drainWithoutStore(t *testing.T, act func(cancel, drain fun
 	c.awaitState(id, waitTimeout, gang.Cancelled)
 	dir := t.TempDir()
 	c.run("gangd", "download", "-partial", string(id), dir)
-	wantOutput(t, c.readFile(dir, "model.pt"), "weights")
+	requireSubstrings(t, c.readFile(dir, "model.pt"), "weights")
 	c.awaitIdle(waitTimeout)
 }

@@ -37,13 +37,13 @@ func TestSGLang(t *testing.T) {
 	spans := func(nodes int) func(*testing.T, *testCluster) {
 		return func(t *testing.T, c *testCluster) {
 			c.registerEngine(multiNodeTemplate, command, weights)
-			e := spanningEngine{testCluster: c, members: nodes, gpusPerNode: 1, steps: 100, hold: func(bool) {}}
-			e.serve()
-			e.reportsCutPrompt()
+			e := spanningEngine{testCluster: c, members: nodes, gpusPerNode: 1, steps: 100, setHeld: func(bool) {}}
+			e.testServing()
+			e.testReportsTruncatedPrompt()
 		}
 	}
-	c := start(t, options{base: 16400, clients: 4, vars: map[string]string{"lane_idle": "10m", "heartbeat_grace": "20s"}})
-	c.runParts(t, part{"on two nodes", 2, spans(2)}, part{"on four nodes", 4, spans(4)})
+	c := startCluster(t, clusterOptions{basePort: 16400, clients: 4, vars: map[string]string{"lane_idle": "10m", "heartbeat_grace": "20s"}})
+	c.runSubtests(t, subtest{name: "on two nodes", nodes: 2, run: spans(2)}, subtest{name: "on four nodes", nodes: 4, run: spans(4)})
 }
 
 // spansNodesWithFakeEngine returns a test that runs the fake engine on whole nodes. The engine repeats a step for as
@@ -59,8 +59,8 @@ func spansNodesWithFakeEngine(nodes int) func(*testing.T, *testCluster) {
 			}
 		}
 		hold(false)
-		e := spanningEngine{testCluster: c, members: nodes, gpusPerNode: 8, steps: 4, hold: hold}
-		e.serve()
+		e := spanningEngine{testCluster: c, members: nodes, gpusPerNode: 8, steps: 4, setHeld: hold}
+		e.testServing()
 	}
 }
 
@@ -70,36 +70,36 @@ type spanningEngine struct {
 	members, gpusPerNode, steps int
 	// setHeld(true) keeps a long video from ending, and setHeld(false) lets it end. It does nothing for an engine
 	// whose steps are slow enough anyway.
-	hold func(held bool)
+	setHeld func(held bool)
 
 	api *client.Client
 }
 
 // testServing cancels, preempts and crashes videos. Each resumed video must equal the undisturbed one, and only the
 // loss of a member may reload the engine.
-func (e *spanningEngine) serve() {
+func (e *spanningEngine) testServing() {
 	t := e.t
 	e.configureModel()
 	e.occupyOtherGPUs()
 
 	first := e.create("a lengthy voyage", "production")
-	want := e.await(first, 1)
+	want := e.awaitContent(first, 1)
 	warm := e.lanesOf(first)
-	if other := e.await(e.create("a fox", "production"), 1); bytes.Equal(other, want) {
+	if other := e.awaitContent(e.create("a fox", "production"), 1); bytes.Equal(other, want) {
 		t.Fatal("the prompt does not change the video")
 	}
 
-	cancelled := e.begin()
+	cancelled := e.startHeldVideo()
 	_, err := e.api.CancelVideo(t.Context(), cancelled)
 	must(t, err)
 	e.awaitState(e.gangOf(cancelled), waitTimeout, gang.Cancelled)
-	e.hold(false)
+	e.setHeld(false)
 
-	preempted := e.begin()
+	preempted := e.startHeldVideo()
 	urgent := e.create("a fox", "interactive")
-	e.await(urgent, 1)
-	e.hold(false)
-	if got := e.await(preempted, 2); !bytes.Equal(got, want) {
+	e.awaitContent(urgent, 1)
+	e.setHeld(false)
+	if got := e.awaitContent(preempted, 2); !bytes.Equal(got, want) {
 		t.Error("the preempted video differs from the undisturbed one")
 	}
 	for _, id := range []string{cancelled, urgent, preempted} {
@@ -108,11 +108,11 @@ func (e *spanningEngine) serve() {
 		}
 	}
 
-	crashed := e.begin()
+	crashed := e.startHeldVideo()
 	engines := e.killLastMember(crashed)
 	e.awaitReaped(engines, waitTimeout)
-	e.hold(false)
-	if got := e.await(crashed, 2); !bytes.Equal(got, want) {
+	e.setHeld(false)
+	if got := e.awaitContent(crashed, 2); !bytes.Equal(got, want) {
 		t.Error("the restarted video differs from the undisturbed one")
 	}
 	if logs := e.run("gangd", "logs", string(e.gangOf(crashed))); strings.Contains(logs, "voyage") {
@@ -120,9 +120,9 @@ func (e *spanningEngine) serve() {
 	}
 }
 
-func (e *spanningEngine) reportsCutPrompt() {
+func (e *spanningEngine) testReportsTruncatedPrompt() {
 	id := e.create(strings.Repeat("a", 600), "production") // one token for each letter
-	e.await(id, 1)
+	e.awaitContent(id, 1)
 	v, err := e.api.Video(e.t.Context(), id)
 	must(e.t, err)
 	if len(v.Warnings) != 1 || !strings.Contains(v.Warnings[0].Message, "first 511") {
@@ -150,7 +150,7 @@ func (e *spanningEngine) configureModel() {
 `, multiNodeTemplate, e.steps, e.gpusPerNode, e.members*e.gpusPerNode)
 	e.configOf("gangd-0").reload(`tier "production" { protected = "0s" }`, "\nvideos {\n", "\n"+model)
 	var err error
-	e.api, err = client.New(client.Config{Address: e.gangd, HTTPClient: &e.client})
+	e.api, err = client.New(client.Config{Address: e.gangdURL, HTTPClient: &e.client})
 	must(e.t, err)
 }
 
@@ -160,7 +160,7 @@ func (e *spanningEngine) occupyOtherGPUs() {
 	if perNode == 0 {
 		return
 	}
-	e.sleepingTemplate("filler")
+	e.registerSleepingTemplate("filler")
 	id := e.submit(fmt.Sprintf("gang \"filler\" {\ntemplate = \"filler\"\ntier = \"interactive\"\ngpus = %d\ngpus_per_node = %d\n}",
 		e.members*perNode, perNode))
 	e.t.Cleanup(func() { e.cancel(id) })
@@ -174,19 +174,19 @@ func (e *spanningEngine) create(prompt, tier string) string {
 }
 
 // startHeldVideo creates a video that the engine holds, and returns its ID once it has completed a step.
-func (e *spanningEngine) begin() string {
-	e.hold(true)
+func (e *spanningEngine) startHeldVideo() string {
+	e.setHeld(true)
 	id := e.create("a lengthy voyage", "production")
-	of := e.gangOf(id)
+	gangID := e.gangOf(id)
 	e.eventually(engineTimeout, "the first step", func() string {
-		s := e.status(of)
+		s := e.status(gangID)
 		return missingUnless(s.Progress != nil && s.Progress.Step > 0, "the gang is %s: %s", s.State, s.Why)
 	})
 	return id
 }
 
 // awaitContent returns the content of a video that must succeed in the given attempt.
-func (e *spanningEngine) await(id string, attempt int) []byte {
+func (e *spanningEngine) awaitContent(id string, attempt int) []byte {
 	e.t.Helper()
 	s := e.awaitState(e.gangOf(id), engineTimeout, gang.Succeeded)
 	if s.Attempt != attempt {
@@ -199,15 +199,15 @@ func (e *spanningEngine) await(id string, attempt int) []byte {
 	return content.Bytes()
 }
 
-func (e *spanningEngine) gangOf(id string) (of gang.ID) {
+func (e *spanningEngine) gangOf(id string) (gangID gang.ID) {
 	e.eventually(waitTimeout, "the video has a gang", func() string {
 		v, err := e.api.Video(e.t.Context(), id)
 		must(e.t, err)
-		of = gang.ID(v.Gang)
-		exists := of != "" && e.get("/v1/gangs/"+v.Gang, new(ganginfo.Status)) == nil
+		gangID = gang.ID(v.Gang)
+		exists := gangID != "" && e.get("/v1/gangs/"+v.Gang, new(ganginfo.Status)) == nil
 		return missingUnless(exists, "the video is %s: %+v", v.Stage, v.Error)
 	})
-	return of
+	return gangID
 }
 
 // lanesOf returns the lanes of a video's gang, and requires each member to be on a different node.

@@ -18,7 +18,7 @@ import (
 )
 
 var (
-	queuedFlag     = flag.Int("queued", 100, "how many gangs are queued while leaders fail")
+	queuedGangs    = flag.Int("queued", 100, "how many gangs are queued while leaders fail")
 	failoverRounds = flag.Int("falls", 1, "how many times a leader fails in each way: SIGKILL, SIGSTOP and SIGTERM")
 	pausedFor      = flag.Duration("paused", 4*time.Second, "how long a frozen leader stays frozen after the failover")
 )
@@ -34,13 +34,13 @@ type failoverCluster struct {
 }
 
 // testLeaderFailures makes one leader after another fail, and measures how long the next one takes to write a decision.
-func leadersFail(t *testing.T, cluster *testCluster) {
+func testLeaderFailures(t *testing.T, cluster *testCluster) {
 	c := failoverCluster{testCluster: cluster}
 	defer c.cancelEverything()
-	id := c.submit(gangFile("running", shape(8, 8, `estimate = "10h"`, "checkpoint {}"), small+"steps = 1000\nstep_ms = 5000\n"))
+	id := c.submit(gangFile("running", shape(8, 8, `estimate = "10h"`, "checkpoint {}"), smallParams+"steps = 1000\nstep_ms = 5000\n"))
 	c.running = c.awaitProgress(id)
 	c.ranks = c.testCluster.ranks(c.running)
-	c.fillQueue(*queuedFlag)
+	c.fillQueue(*queuedGangs)
 	kinds := []struct {
 		name string
 		// fail takes a leader down. The returned function brings the agent back.
@@ -48,7 +48,7 @@ func leadersFail(t *testing.T, cluster *testCluster) {
 	}{
 		{"killed", func(agent string) func() {
 			c.signal(agent, syscall.SIGKILL)
-			return func() { c.agent("start", agent) }
+			return func() { c.controlAgent("start", agent) }
 		}},
 		{"frozen", func(agent string) func() {
 			c.signal(agent, syscall.SIGSTOP)
@@ -60,8 +60,8 @@ func leadersFail(t *testing.T, cluster *testCluster) {
 		{"shut down", func(agent string) func() {
 			c.signal(agent, syscall.SIGTERM)
 			return func() {
-				c.agent("stop", agent) // waits for the agent to exit
-				c.agent("start", agent)
+				c.controlAgent("stop", agent) // waits for the agent to exit
+				c.controlAgent("start", agent)
 			}
 		}},
 	}
@@ -76,13 +76,13 @@ func leadersFail(t *testing.T, cluster *testCluster) {
 	for _, kind := range kinds {
 		took := durations[kind.name]
 		slices.Sort(took)
-		t.Logf("leader %s %d times with %d gangs queued: the next decision was written after p50 %s, max %s", kind.name, len(took), *queuedFlag,
+		t.Logf("leader %s %d times with %d gangs queued: the next decision was written after p50 %s, max %s", kind.name, len(took), *queuedGangs,
 			took[(len(took)-1)/2].Round(time.Millisecond), took[len(took)-1].Round(time.Millisecond))
 		if took[len(took)-1] > slowFailover {
 			c.printAgentLogs()
 		}
 	}
-	c.requireNothingLost(*queuedFlag)
+	c.requireNothingLost(*queuedGangs)
 }
 
 // cancelEverything cancels all gangs, and waits until the cluster is idle.
@@ -105,7 +105,7 @@ func (c *failoverCluster) cancelEverything() {
 
 func (c *failoverCluster) signal(agent string, s syscall.Signal) {
 	c.t.Helper()
-	pid, err := strconv.Atoi(c.agent("pid", agent))
+	pid, err := strconv.Atoi(c.controlAgent("pid", agent))
 	must(c.t, err)
 	must(c.t, syscall.Kill(pid, s))
 }
@@ -117,10 +117,10 @@ func (c *failoverCluster) fillQueue(n int) {
 	for left := n; left > 0; {
 		var file strings.Builder
 		for range min(left, 50) {
-			file.WriteString(gangFile("waiting", shape(16, 8, "checkpoint {}"), small))
+			file.WriteString(gangFile("waiting", shape(16, 8, "checkpoint {}"), smallParams))
 			left--
 		}
-		_, err := c.post(c.t.Context(), c.gangd, file.String())
+		_, err := c.post(c.t.Context(), c.gangdURL, file.String())
 		must(c.t, err)
 	}
 	c.t.Logf("%d gangs were accepted in %s", n, time.Since(began).Round(time.Millisecond))
@@ -156,28 +156,28 @@ func (c *failoverCluster) leader() string {
 // timeFailover takes the leader down, and returns how long the next one took to write a decision.
 func (c *failoverCluster) timeFailover(t *testing.T, fail func(string) func()) time.Duration {
 	t.Helper()
-	var old string
+	var oldLeader string
 	c.eventually(waitTimeout, "an agent leads", func() string {
-		old = c.leader()
-		if old == "" {
+		oldLeader = c.leader()
+		if oldLeader == "" {
 			return "no agent holds the lock"
 		}
 		return ""
 	})
-	var others []string
+	var otherAgents []string
 	for i := range 3 {
-		if fmt.Sprint("gangd-", i) != old {
-			others = append(others, c.addressOf(i))
+		if fmt.Sprint("gangd-", i) != oldLeader {
+			otherAgents = append(otherAgents, c.addressOf(i))
 		}
 	}
 	began := time.Now()
-	restore := fail(old)
-	decided := c.probe(t, others)
+	restore := fail(oldLeader)
+	decided := c.submitProbe(t, otherAgents)
 	took := time.Since(began)
-	t.Logf("leader %s failed; %s decided on gang %s after %s, and the gang is %s", old, c.leader(), decided.ID, took.Round(time.Millisecond), decided.State)
+	t.Logf("leader %s failed; %s decided on gang %s after %s, and the gang is %s", oldLeader, c.leader(), decided.ID, took.Round(time.Millisecond), decided.State)
 	restore()
 	c.eventually(waitTimeout, "another agent leads", func() string {
-		if now := c.leader(); now == old || now == "" {
+		if now := c.leader(); now == oldLeader || now == "" {
 			return fmt.Sprintf("%q leads", now)
 		}
 		return ""
@@ -188,7 +188,7 @@ func (c *failoverCluster) timeFailover(t *testing.T, fail func(string) func()) t
 
 // submitProbe submits a small gang to each agent repeatedly, until one accepts it. The response comes after the next
 // leader has written its decision on the gang.
-func (c *failoverCluster) probe(t *testing.T, agents []string) ganginfo.Status {
+func (c *failoverCluster) submitProbe(t *testing.T, agents []string) ganginfo.Status {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
@@ -197,7 +197,7 @@ func (c *failoverCluster) probe(t *testing.T, agents []string) ganginfo.Status {
 		go func() {
 			for ctx.Err() == nil {
 				tryCtx, cancelTry := context.WithTimeout(ctx, time.Second)
-				found, err := c.post(tryCtx, agent, gangFile("probe", "gpus = 1\nestimate = \"10s\"\ncheckpoint {}", brief))
+				found, err := c.post(tryCtx, agent, gangFile("probe", "gpus = 1\nestimate = \"10s\"\ncheckpoint {}", briefParams))
 				cancelTry()
 				if err == nil {
 					accepted <- found[0]
@@ -222,7 +222,7 @@ func (c *failoverCluster) requireNothingLost(queued int) {
 	c.t.Helper()
 	c.eventually(5*waitTimeout, "the probe gangs end", func() string {
 		waiting := 0
-		others := 0
+		unfinishedProbes := 0
 		pairs, _, err := c.consul().KV().List("gangd/gangs/", nil)
 		must(c.t, err)
 		for _, pair := range pairs {
@@ -234,7 +234,7 @@ func (c *failoverCluster) requireNothingLost(queued int) {
 			case r.ID == c.running.ID && r.State == gang.Running && r.Attempt == 1:
 			case strings.HasPrefix(string(r.ID), "probe-") && r.State == gang.Succeeded && r.Attempt == 1:
 			case strings.HasPrefix(string(r.ID), "probe-") && !r.State.Terminal():
-				others++
+				unfinishedProbes++
 			case strings.HasPrefix(string(r.ID), "waiting-"), strings.HasPrefix(string(r.ID), "probe-"), r.ID == c.running.ID:
 				c.t.Fatalf("gang %s is %s at attempt %d, want it unaffected by the failovers: %s\n%+v", r.ID, r.State, r.Attempt, r.Why, r.Attempts)
 			}
@@ -242,8 +242,8 @@ func (c *failoverCluster) requireNothingLost(queued int) {
 		if waiting != queued {
 			c.t.Fatalf("%d gangs are queued, want %d", waiting, queued)
 		}
-		if others > 0 {
-			return fmt.Sprintf("%d probe gangs have not finished", others)
+		if unfinishedProbes > 0 {
+			return fmt.Sprintf("%d probe gangs have not finished", unfinishedProbes)
 		}
 		return ""
 	})

@@ -21,7 +21,7 @@ func TestNoFalseAlarm(t *testing.T) {
 		t.Skip("takes minutes: run with -everything, as make soak does")
 	}
 	waitInQueue(t)
-	c := start(t, options{base: 8000, clients: 2, vars: map[string]string{"nodes_per_leaf": "2", "lane_idle": "5s"}})
+	c := startCluster(t, clusterOptions{basePort: 8000, clients: 2, vars: map[string]string{"nodes_per_leaf": "2", "lane_idle": "5s"}})
 	gangs := 0
 	until := time.Now().Add(*normalFor)
 	var sha string

@@ -15,8 +15,8 @@ const maxStepsLate = 5
 
 // testDetectsFaultyRanks makes a rank compute wrongly, run slowly or hang. Each fault must be detected, and the gang
 // must resume and produce the video of an undisturbed run.
-func detectsFaultyRanks(t *testing.T, c *testCluster) {
-	c.template("patient", []string{"-peer-timeout", "5m"})
+func testDetectsFaultyRanks(t *testing.T, c *testCluster) {
+	c.registerVariant("patient", []string{"-peer-timeout", "5m"})
 	want := c.awaitState(c.submit(faultyGang("undisturbed", 0, "")), time.Minute, gang.Succeeded).Artifact.SHA256
 	for _, s := range sample(2, []struct {
 		name, fault string
@@ -62,11 +62,11 @@ func faultyGang(name string, step time.Duration, fault string) string {
 // an operator ends its quarantine.
 func (c *testCluster) requireQuarantined(uuid string, a gang.Attempt) {
 	c.t.Helper()
-	var found int
-	if _, err := fmt.Sscanf(a.Why[strings.LastIndex(a.Why, "step"):], "step %d", &found); err != nil || found-9 >= maxStepsLate {
-		c.t.Errorf("the fault began at step 9, but was detected only at step %d (error %v)", found, err)
+	var detectedStep int
+	if _, err := fmt.Sscanf(a.Why[strings.LastIndex(a.Why, "step"):], "step %d", &detectedStep); err != nil || detectedStep-9 >= maxStepsLate {
+		c.t.Errorf("the fault began at step 9, but was detected only at step %d (error %v)", detectedStep, err)
 	}
-	bad := func() bool {
+	isUnhealthy := func() bool {
 		for _, n := range c.nodes() {
 			for _, g := range n.GPUs {
 				if g.UUID == uuid {
@@ -76,10 +76,10 @@ func (c *testCluster) requireQuarantined(uuid string, a gang.Attempt) {
 		}
 		return false
 	}
-	if out := c.run("gangd", "quarantine"); !strings.Contains(out, uuid) || !bad() || len(slices.Collect(strings.Lines(out))) != 2 {
+	if out := c.run("gangd", "quarantine"); !strings.Contains(out, uuid) || !isUnhealthy() || len(slices.Collect(strings.Lines(out))) != 2 {
 		c.t.Errorf("GPU %s computed wrongly, and should be the only one in quarantine; gangd quarantine prints:\n%s", uuid, out)
 	}
-	if out := c.run("gangd", "quarantine", "-json", "-end", uuid); !strings.Contains(out, `"gpus": []`) || bad() {
+	if out := c.run("gangd", "quarantine", "-json", "-end", uuid); !strings.Contains(out, `"gpus": []`) || isUnhealthy() {
 		c.t.Errorf("the GPU is not back in service after -end; gangd quarantine prints:\n%s", out)
 	}
 }

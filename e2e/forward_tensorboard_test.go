@@ -25,8 +25,8 @@ main.run_main()
 `
 
 // testTensorBoardThroughForward opens a real TensorBoard in a lane with a private network, before and after a restart.
-func tensorBoardThroughForward(t *testing.T, c *testCluster) {
-	c.sleepingTemplate("board", `run_as          = "tenant"`, "private_network = true",
+func testTensorBoardThroughForward(t *testing.T, c *testCluster) {
+	c.registerSleepingTemplate("board", `run_as          = "tenant"`, "private_network = true",
 		`driver = "gang"`, fmt.Sprintf("driver = \"gang\"\nuser = %q", c.unprivilegedUser()), "memory = 256", "memory = 1024")
 	owner := c.tenant("plotter")
 	id := owner.submitToTemplate("board", "board",

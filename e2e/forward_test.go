@@ -60,16 +60,16 @@ func (f *forwarding) awaitAddress() string {
 }
 
 // registerSleepingTemplate registers a copy of jobspecs/custom whose gangs sleep. edits are pairs of old and new text.
-func (c *testCluster) sleepingTemplate(name string, edits ...string) {
+func (c *testCluster) registerSleepingTemplate(name string, edits ...string) {
 	custom, err := os.ReadFile(filepath.Join(c.root, "jobspecs/custom/custom.nomad.hcl"))
 	must(c.t, err)
 	edits = append(edits, `job "custom"`, fmt.Sprintf("job %q", name), `"id"]`, `"exec sleep 600"]`, "14336", "0")
-	c.run("nomad", "job", "run", "-detach", c.write(name+".nomad.hcl", strings.NewReplacer(edits...).Replace(string(custom))))
+	c.run("nomad", "job", "run", "-detach", c.writeFile(name+".nomad.hcl", strings.NewReplacer(edits...).Replace(string(custom))))
 	c.t.Cleanup(func() { c.run("nomad", "job", "stop", "-purge", "-detach", name) })
 }
 
 func (c *testCluster) submitToTemplate(template, name, attributes string) string {
-	file := c.write(name+".hcl", fmt.Sprintf("gang %q {\ntemplate = %q\n%s\n}", name, template, attributes))
+	file := c.writeFile(name+".hcl", fmt.Sprintf("gang %q {\ntemplate = %q\n%s\n}", name, template, attributes))
 	id := strings.TrimSpace(c.run("gangd", "submit", "-detach", file))
 	c.t.Cleanup(func() { _, _ = c.tryRun("gangd", "cancel", id) })
 	return id
@@ -85,14 +85,14 @@ while True:
         peer.sendall(peer.makefile("rb").read() + b" from rank " + os.environ["RANK"].encode())
 `
 
-func askAndHalfClose(address, question string) (reply string, _ error) {
+func sendAndHalfClose(address, request string) (reply string, _ error) {
 	conn, err := net.Dial("tcp", address)
 	if err != nil {
 		return "", err
 	}
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(waitTimeout))
-	_, _ = io.WriteString(conn, question) // if the write fails, the read below fails too
+	_, _ = io.WriteString(conn, request) // if the write fails, the read below fails too
 	_ = conn.(*net.TCPConn).CloseWrite()
 	data, err := io.ReadAll(conn)
 	return string(data), err
@@ -100,8 +100,8 @@ func askAndHalfClose(address, question string) (reply string, _ error) {
 
 // testForwardsOwnPorts checks that gangd forward reaches only the chosen member's server. It uses one port number for
 // three servers: the test's, and one in each member of a gang.
-func forwardsOwnPorts(t *testing.T, c *testCluster) {
-	c.sleepingTemplate("forward")
+func testForwardsOwnPorts(t *testing.T, c *testCluster) {
+	c.registerSleepingTemplate("forward")
 	owner := c.tenant("forwarder")
 	id := owner.submitToTemplate("forward", "served", "gpus = 2\ngpus_per_node = 1\nreuse = \"never\"")
 	foreign, err := net.Listen("tcp", "127.0.0.1:0")
@@ -123,7 +123,7 @@ func forwardsOwnPorts(t *testing.T, c *testCluster) {
 	address := f.awaitAddress()
 	f.await("outside the gang")
 	serve("0", "127.0.0.2") // a server in a neighboring lane of the same Unix user
-	if reply, _ := askAndHalfClose(address, "hello"); reply != "" {
+	if reply, _ := sendAndHalfClose(address, "hello"); reply != "" {
 		t.Errorf("another process answered %q", reply)
 	}
 	f.await("connection refused: a process outside the gang")
@@ -133,23 +133,23 @@ func forwardsOwnPorts(t *testing.T, c *testCluster) {
 	}
 
 	serve("1", "127.0.0.3")
-	var page errgroup.Group
+	var requests errgroup.Group
 	for i := range 50 {
-		page.Go(func() error {
-			reply, err := askAndHalfClose(address, fmt.Sprint(i))
+		requests.Go(func() error {
+			reply, err := sendAndHalfClose(address, fmt.Sprint(i))
 			if reply != fmt.Sprint(i, " from rank 1") {
 				return fmt.Errorf("connection %d got %q: %v", i, reply, err)
 			}
 			return nil
 		})
 	}
-	must(t, page.Wait())
+	must(t, requests.Wait())
 	otherUser := exec.Command("bash", "-c", `cat <"/dev/tcp/${0/://}"`, address)
 	otherUser.Dir = "/"
 	otherUser.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: otherUserID, Gid: otherUserID}}
 	must(t, otherUser.Run())
 	f.await("Refused a connection: it comes from another user")
-	wantOutput(t, c.agentOutput(),
+	requireSubstrings(t, c.agentOutput(),
 		fmt.Sprintf(`"event":"started","gang":%q,"attempt":1,"member":1,"port":%s`, id, port),
 		fmt.Sprintf(`"event":"denied","gang":%q,"member":0,"port":%s,"error":"no such gang"`, id, port))
 
@@ -157,5 +157,5 @@ func forwardsOwnPorts(t *testing.T, c *testCluster) {
 	f.await("has ended")
 	must(t, f.cmd.Wait())
 	c.awaitState(gang.ID(id), waitTimeout, gang.Cancelled)
-	owner.refuses([]string{"forward", id, port}, "requires a running gang")
+	owner.requireRefusal([]string{"forward", id, port}, "requires a running gang")
 }

@@ -28,14 +28,14 @@ const (
 )
 
 // exampleSuite runs the scripts in jobspecs/training on that directory's template.
-type examples struct {
+type exampleSuite struct {
 	perNode int
 	// reference returns the directory that testdata/frameworks/reference.py has written.
 	reference func() (string, error)
 }
 
 // trainingExamples registers the template. Its interpreter is paced.py, so the examples run unmodified.
-func (c *testCluster) trainingExamples(python string) examples {
+func (c *testCluster) trainingExamples(python string) exampleSuite {
 	user := c.unprivilegedUser()
 	paced := filepath.Join(filepath.Dir(c.dir), "paced") // the user may be unable to read the repository
 	must(c.t, os.WriteFile(paced, []byte("#!"+python+"\n"+c.readFile(c.root, "e2e/testdata/frameworks/paced.py")), 0o755))
@@ -43,7 +43,7 @@ func (c *testCluster) trainingExamples(python string) examples {
 
 	perNode := scaled(1, 2)
 	dir := c.t.TempDir()
-	return examples{perNode, sync.OnceValues(func() (string, error) {
+	return exampleSuite{perNode, sync.OnceValues(func() (string, error) {
 		ctx, cancel := context.WithTimeout(c.t.Context(), trainingTimeout)
 		defer cancel()
 		cmd := exec.CommandContext(ctx, python, "-B", "../../e2e/testdata/frameworks/reference.py", dir, fmt.Sprint(perNode), lightningScript, trainerScript)
@@ -65,14 +65,14 @@ func (c *testCluster) readFile(path ...string) string {
 	return strings.TrimSpace(string(content))
 }
 
-func (e examples) lightning(c trainingCase) {
+func (e exampleSuite) testLightning(c trainingCase) {
 	output, reference := e.train(c, "lightning.gang.hcl", lightningScript)
 	if output("model.pt") != c.readFile(reference, "output/model.pt") {
 		c.t.Error("the model differs from that of the reference run")
 	}
 }
 
-func (e examples) trainer(c trainingCase) {
+func (e exampleSuite) testTrainer(c trainingCase) {
 	output, reference := e.train(c, "trainer.gang.hcl", trainerScript)
 	// The best checkpoint is the first, so it has to survive all preemptions.
 	best := c.readFile(reference, "checkpoints/checkpoint-20/model.safetensors")
@@ -87,7 +87,7 @@ func (e examples) trainer(c trainingCase) {
 
 // train runs an example with a preemption at each pause, and compares its steps with those of the
 // reference run. It returns the gang's output and the reference run's directory.
-func (e examples) train(c trainingCase, gangFile, script string) (output func(string) string, reference string) {
+func (e exampleSuite) train(c trainingCase, gangFile, script string) (output func(string) string, reference string) {
 	id := e.submit(c, gangFile, script)
 	for i, step := range pauseSteps {
 		c.await(id, fmt.Sprintf("attempt %d to pause", i+1), func(s ganginfo.Status) bool {
@@ -106,10 +106,10 @@ func (e examples) train(c trainingCase, gangFile, script string) (output func(st
 	}
 	root, err := e.reference()
 	must(c.t, err)
-	output = c.output(id)
+	output = c.awaitOutput(id)
 	reference = filepath.Join(root, script)
 	s := c.status(id)
-	c.wantResumes(s, onOtherNodes, onOtherNodes, onSameNodes)
+	c.requireResumes(s, onOtherNodes, onOtherNodes, onSameNodes)
 	if log := c.logs(s); s.OutputWarning != "" || strings.Contains(log, "restored checkpoint") {
 		c.t.Errorf("a correct job has the warning %q, and the log:\n%s", s.OutputWarning, withoutWeights(log))
 	}
@@ -118,9 +118,9 @@ func (e examples) train(c trainingCase, gangFile, script string) (output func(st
 }
 
 // submit submits an example's gang file, changing only its size.
-func (e examples) submit(c trainingCase, gangFile, script string) gang.ID {
+func (e exampleSuite) submit(c trainingCase, gangFile, script string) gang.ID {
 	dir := filepath.Join(c.root, "jobspecs/training")
-	c.write(script, c.readFile(dir, script))
+	c.writeFile(script, c.readFile(dir, script))
 	id := c.submit(strings.NewReplacer(
 		"gpus          = 2", fmt.Sprint("gpus = ", 2*e.perNode),
 		"gpus_per_node = 1", fmt.Sprint("gpus_per_node = ", e.perNode),
@@ -172,7 +172,7 @@ func (w weightsLog) resumedAt(attempt, rank int) int {
 	return -1
 }
 
-func (e examples) allReached(w weightsLog, attempt, step int) bool {
+func (e exampleSuite) allReached(w weightsLog, attempt, step int) bool {
 	for rank := range 2 * e.perNode {
 		if w[rankStep{attempt, rank, step}] == "" {
 			return false
@@ -182,7 +182,7 @@ func (e examples) allReached(w weightsLog, attempt, step int) bool {
 }
 
 // compare checks where each rank resumed, and its weights at the end of each attempt.
-func (e examples) compare(c trainingCase, got, want weightsLog) {
+func (e exampleSuite) compare(c trainingCase, got, want weightsLog) {
 	for i, last := range slices.Concat(pauseSteps, []int{finalStep}) {
 		for rank := range 2 * e.perNode {
 			if step := got.resumedAt(i+1, rank); step != resumeSteps[i] {

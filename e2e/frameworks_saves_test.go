@@ -29,7 +29,7 @@ sleep 3600 & wait`
 // interruptedSaveCase returns a case that is preempted after the given part of a save.
 func interruptedSaveCase(name, part, marker string, want ...gang.Evidence) func(trainingCase) {
 	return func(c trainingCase) {
-		shared := c.shellTemplate(name, fmt.Sprintf(interruptedSaves, part), fmt.Sprintf("checkpoint_marker = %q", marker))
+		shared := c.registerShellTemplate(name, fmt.Sprintf(interruptedSaves, part), fmt.Sprintf("checkpoint_marker = %q", marker))
 		id := c.submitTraining(name, 2, "background", "checkpoint {\nlayout = \"merged\"\nevery = \"2s\"\n}")
 		for _, step := range []int{1, 2} {
 			c.await(id, fmt.Sprint("checkpoint ", step), func(s ganginfo.Status) bool { return len(s.Saved) == step })
@@ -41,11 +41,11 @@ func interruptedSaveCase(name, part, marker string, want ...gang.Evidence) func(
 		}
 		c.awaitMarks(id, shared, "saved")
 		c.preempt()
-		if output := c.output(id); output("steps-0") != "2" || output("steps-1") != "2" {
+		if output := c.awaitOutput(id); output("steps-0") != "2" || output("steps-1") != "2" {
 			c.t.Errorf("restored files of the steps %q and %q, want only step 2", output("steps-0"), output("steps-1"))
 		}
 		s := c.status(id)
-		c.wantResumes(s, onOtherNodes)
+		c.requireResumes(s, onOtherNodes)
 		if !strings.Contains(s.CheckpointError, ".pt") {
 			c.t.Errorf("the checkpoint error names no file: %q", s.CheckpointError)
 		}

@@ -38,8 +38,8 @@ func (c trainingCase) saveTwiceAndPreempt(id gang.ID, shared string, ranks int) 
 	c.preempt()
 }
 
-func (c trainingCase) keepsItsDirectory() {
-	shared := c.shellTemplate("keeps", scriptPrelude+`
+func (c trainingCase) testKeepsItsDirectory() {
+	shared := c.registerShellTemplate("keeps", scriptPrelude+`
 		describe() {
 			echo "$GANGD_CHECKPOINT_DIR"
 			find . -mindepth 1 \( -type l -printf '%p -> %l\n' -o -type d -printf '%p/ %m %T@\n' -o -printf '%p %m %n %T@\n' \) | sort
@@ -57,7 +57,7 @@ func (c trainingCase) keepsItsDirectory() {
 		exec sleep 3600`, "")
 	id := c.submitTraining("keeps", 2, "background", "checkpoint {}")
 	c.saveTwiceAndPreempt(id, shared, 2)
-	output := c.output(id)
+	output := c.awaitOutput(id)
 	for _, rank := range []string{"0", "1"} {
 		before := c.readFile(shared, "before-"+rank)
 		after := output("after-" + rank)
@@ -71,7 +71,7 @@ func (c trainingCase) keepsItsDirectory() {
 		}
 	}
 	s := c.status(id)
-	c.wantResumes(s, onOtherNodes)
+	c.requireResumes(s, onOtherNodes)
 	if s.CheckpointError != "" || s.Attempts[0].Mode != "graceful" {
 		c.t.Errorf("got a %s preemption and the checkpoint error %q, want a graceful one without an error", s.Attempts[0].Mode, s.CheckpointError)
 	}
@@ -79,8 +79,8 @@ func (c trainingCase) keepsItsDirectory() {
 
 // testMergesDirectories saves as Hugging Face's Trainer does: each rank writes a file, and only rank 0 writes the
 // model and deletes old saves.
-func (c trainingCase) mergesDirectories() {
-	shared := c.shellTemplate("merges", scriptPrelude+`
+func (c trainingCase) testMergesDirectories() {
+	shared := c.registerShellTemplate("merges", scriptPrelude+`
 		if `+secondAttempt+`; then { pwd; grep -r '' . | sort; } > $GANGD_OUTPUT_DIR/tree-$RANK; exit; fi
 		save() {
 			mkdir -p step-$1 && echo $RANK > step-$1/rng-$RANK
@@ -96,20 +96,20 @@ func (c trainingCase) mergesDirectories() {
 	id := c.submitTraining("merges", 4, "background", `checkpoint { layout = "merged" }`)
 	c.saveTwiceAndPreempt(id, shared, 4)
 	want := checkpointPath + "\n./step-2/model:weights\n./step-2/rng-0:0\n./step-2/rng-1:1\n./step-2/rng-2:2\n./step-2/rng-3:3"
-	output := c.output(id)
+	output := c.awaitOutput(id)
 	for rank := range 4 {
 		if got := output(fmt.Sprint("tree-", rank)); got != want {
 			c.t.Errorf("rank %d got back:\n%s\nwant:\n%s", rank, got, want)
 		}
 	}
-	c.wantResumes(c.status(id), onOtherNodes)
+	c.requireResumes(c.status(id), onOtherNodes)
 }
 
-func (c trainingCase) usesSharedFileSystem() {
+func (c trainingCase) testSharedFileSystem() {
 	const modelBytes = 1 << 20
 	root := filepath.Join(filepath.Dir(c.dir), "shared-fs")
 	must(c.t, os.Mkdir(root, 0o755))
-	shared := c.shellTemplate("shares", scriptPrelude+fmt.Sprintf(`
+	shared := c.registerShellTemplate("shares", scriptPrelude+fmt.Sprintf(`
 		if [ "$GANGD_PARAM_finish" ]; then
 			echo resumed >> history-$RANK
 			exec cp history-$RANK model-$RANK $GANGD_OUTPUT_DIR
@@ -125,7 +125,7 @@ func (c trainingCase) usesSharedFileSystem() {
 	c.preempt()
 	c.awaitMarks(id, shared, "attempt-2")
 	must(c.t, os.WriteFile(filepath.Join(shared, "crash"), nil, 0o644))
-	c.wantResumes(c.awaitOutcome(id, gang.Failed), onOtherNodes)
+	c.requireResumes(c.awaitOutcome(id, gang.Failed), onOtherNodes)
 
 	var stored int64
 	for _, f := range c.listFiles(filepath.Join(c.dir, "../blob/checkpoints", string(id))) {
@@ -137,7 +137,7 @@ func (c trainingCase) usesSharedFileSystem() {
 
 	source := filepath.Join(root, string(id))
 	before := c.listFiles(source)
-	output := c.output(c.submitTraining("shares", 2, "background", fmt.Sprintf("params = { finish = true }\ncheckpoint { resume_from = %q }", id)))
+	output := c.awaitOutput(c.submitTraining("shares", 2, "background", fmt.Sprintf("params = { finish = true }\ncheckpoint { resume_from = %q }", id)))
 	for _, rank := range []string{"0", "1"} {
 		if got, want := output("history-"+rank), fmt.Sprintf("attempt 1 in %s\nattempt 2 in %[1]s\nresumed", checkpointPath); got != want {
 			c.t.Errorf("rank %s has the history %q, want %q", rank, got, want)
@@ -177,9 +177,9 @@ func (c *testCluster) listFiles(dir string) map[string]fileSummary {
 
 // testStopsWhenSilent runs two gangs with the same step_timeout. The gang that prints nothing must fail. The other
 // must not, because one of its ranks keeps printing.
-func (c trainingCase) stopsWhenSilent() {
+func (c trainingCase) testStopsWhenSilent() {
 	const limits = "step_timeout = \"5s\"\ninfra_retries = 0\n"
-	shared := c.shellTemplate("prints", `
+	shared := c.registerShellTemplate("prints", `
 		echo "rank $RANK is waiting for a lock"
 		touch $SHARED/$GANGD_GANG_ID-$RANK
 		until [ -e $SHARED/finish ]; do
@@ -199,11 +199,11 @@ func (c trainingCase) stopsWhenSilent() {
 	c.awaitOutcome(printing, gang.Succeeded)
 }
 
-func (c trainingCase) warnsOfNoSaves() {
-	shared := c.shellTemplate("forgets", scriptPrelude+`
+func (c trainingCase) testWarnsOfNoSaves() {
+	shared := c.registerShellTemplate("forgets", scriptPrelude+`
 		echo $GANGD_GANG_ID > $SHARED/id
 		await $SHARED/finish`, "")
-	file := c.write("forgets.hcl", "gang \"forgets\" {\ntemplate = \"forgets\"\ngpus = 1\ncheckpoint {}\n}\n")
+	file := c.writeFile("forgets.hcl", "gang \"forgets\" {\ntemplate = \"forgets\"\ngpus = 1\ncheckpoint {}\n}\n")
 	ctx, cancel := context.WithTimeout(c.t.Context(), trainingTimeout)
 	defer cancel()
 	submit := exec.CommandContext(ctx, filepath.Join(c.bin, "gangd"), "submit", file)

@@ -24,31 +24,31 @@ var frameworksPort = flag.Int("frameworks.port", 7600, "first of the 200 ports o
 func TestFrameworks(t *testing.T) {
 	waitInQueue(t)
 	python := torchPython(t)
-	c := start(t, options{base: *frameworksPort, clients: 4, vars: map[string]string{"nodes_per_leaf": "2", "protected": "1s"}})
+	c := startCluster(t, clusterOptions{basePort: *frameworksPort, clients: 4, vars: map[string]string{"nodes_per_leaf": "2", "protected": "1s"}})
 	e := c.trainingExamples(python)
-	c.shellTemplate("urgent", "exec sleep 3600", "")
+	c.registerShellTemplate("urgent", "exec sleep 3600", "")
 	nodes := nodePairs{active: []string{"client-0", "client-1"}, spare: []string{"client-2", "client-3"}}
 	c.setEligible(nodes.spare, false)
 
 	cases := concurrentCases{cluster: c, t: t}
 	defer cases.wait()
-	cases.start("Lightning", e.lightning)
-	cases.start("Trainer", e.trainer)
-	cases.start("default layout", trainingCase.keepsItsDirectory)
-	cases.start("merged layout", trainingCase.mergesDirectories)
-	cases.start("shared file system", trainingCase.usesSharedFileSystem)
+	cases.start("Lightning", e.testLightning)
+	cases.start("Trainer", e.testTrainer)
+	cases.start("default layout", trainingCase.testKeepsItsDirectory)
+	cases.start("merged layout", trainingCase.testMergesDirectories)
+	cases.start("shared file system", trainingCase.testSharedFileSystem)
 	if !*everything { // with -everything, the examples need these GPUs
 		cases.start("between two files", interruptedSaveCase("torn", "put model", "done-{rank}.pt", gang.Declared))
 		cases.start("a node lags", interruptedSaveCase("lags", "[ $RANK = 1 ] || { put model; put optim; put done; }", "", gang.Inferred, gang.Assumed))
 	}
 	cases.preempt(func() { nodes.preemptAndSwap(c) })
 	cases.start("distributed checkpoint", func(c trainingCase) { // TestPyTorch resumes it on the same nodes
-		c.wantResumes(c.finetunes("direct", 2, "fsdp", "dcp", "merged"), onOtherNodes)
+		c.requireResumes(c.testFinetune("direct", 2, "fsdp", "dcp", "merged"), onOtherNodes)
 	})
 	cases.preempt(func() { nodes.preemptAndSwap(c) })
 	cases.preempt(func() { c.cancel(c.preemptAll()) })
-	cases.start("step_timeout", trainingCase.stopsWhenSilent)
-	cases.start("nothing saved", trainingCase.warnsOfNoSaves)
+	cases.start("step_timeout", trainingCase.testStopsWhenSilent)
+	cases.start("nothing saved", trainingCase.testWarnsOfNoSaves)
 }
 
 // concurrentCases are subtests that share preemptions.
@@ -165,7 +165,7 @@ const (
 )
 
 // requireResumes checks that the gang never failed, and where it resumed after each preemption.
-func (c trainingCase) wantResumes(s ganginfo.Status, places ...keptNodes) {
+func (c trainingCase) requireResumes(s ganginfo.Status, places ...keptNodes) {
 	c.t.Helper()
 	if len(s.Attempts) != len(places)+1 {
 		c.t.Fatalf("want %d attempts: %+v", len(places)+1, s.Attempts)
@@ -190,7 +190,7 @@ func (c trainingCase) wantResumes(s ganginfo.Status, places ...keptNodes) {
 // logs returns what the ranks have printed so far, in all attempts.
 func (c trainingCase) logs(s ganginfo.Status) string {
 	c.t.Helper()
-	api, err := client.New(client.Config{Address: c.gangd})
+	api, err := client.New(client.Config{Address: c.gangdURL})
 	must(c.t, err)
 	var all strings.Builder
 	for attempt := 1; attempt <= s.Attempt; attempt++ {

@@ -130,8 +130,8 @@ func (b *generatedBatch) runCase(c *testCluster, t *testing.T, name string, plan
 // agent, because a standby could take over before the programs have ended.
 func (b *generatedBatch) withoutLeader(c *testCluster, do func()) {
 	if b.fault.failover {
-		c.agent("kill", "gangd-0")
-		defer c.agent("start", "gangd-0")
+		c.controlAgent("kill", "gangd-0")
+		defer c.controlAgent("start", "gangd-0")
 	}
 	do()
 }

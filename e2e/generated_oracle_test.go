@@ -93,7 +93,7 @@ func (r *generatedRun) checkFiles(j runJournal, g client.Gang) {
 	}
 
 	var downloads []download
-	missing := j.kept(g.State == client.Succeeded)
+	missing := j.mustBeKept(g.State == client.Succeeded)
 	for _, option := range options {
 		if len(missing) == 0 && g.State != client.Succeeded {
 			break
@@ -125,7 +125,7 @@ func (r *generatedRun) checkFiles(j runJournal, g client.Gang) {
 }
 
 // mustBeKept returns the events of the files and directories that must be available for download.
-func (j runJournal) kept(succeeded bool) runJournal {
+func (j runJournal) mustBeKept(succeeded bool) runJournal {
 	return j.ofKind("file", "directory").where(func(e journalEvent) bool {
 		inCheckpoint := j.where(func(other journalEvent) bool { return other.Place == checkpointPlace })
 		switch {

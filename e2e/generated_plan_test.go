@@ -116,13 +116,13 @@ type planner struct {
 }
 
 func planBatch(seed uint64, batch, size int) []runPlan {
-	g := planner{rand.New(rand.NewPCG(seed, uint64(batch))), make(map[string]int)}
+	gen := planner{rand.New(rand.NewPCG(seed, uint64(batch))), make(map[string]int)}
 	free := generatedGPUs * (len(victimNodes) + len(otherNodes))
 	var plans []runPlan
 	for len(plans) < size {
-		p := g.plan()
+		p := gen.plan()
 		casesAfter := size - len(plans) - 1
-		if free-len(p.Members) >= casesAfter && g.place(&p) {
+		if free-len(p.Members) >= casesAfter && gen.place(&p) {
 			free -= len(p.Members)
 			plans = append(plans, p)
 		}
@@ -130,70 +130,70 @@ func planBatch(seed uint64, batch, size int) []runPlan {
 	return plans
 }
 
-func oneOf[T any](g planner, values ...T) T { return values[g.IntN(len(values))] }
+func oneOf[T any](gen planner, values ...T) T { return values[gen.IntN(len(values))] }
 
 // place assigns the least used nodes to a case, and reports whether enough nodes have free GPUs.
-func (g planner) place(p *runPlan) bool {
+func (gen planner) place(p *runPlan) bool {
 	nodes := slices.Clone(otherNodes)
 	if p.stop == stopPreempt {
 		nodes = slices.Clone(victimNodes)
 	}
-	nodes = slices.DeleteFunc(nodes, func(node string) bool { return g.usedGPUs[node] == generatedGPUs })
+	nodes = slices.DeleteFunc(nodes, func(node string) bool { return gen.usedGPUs[node] == generatedGPUs })
 	if len(nodes) < len(p.Members) {
 		return false
 	}
-	slices.SortStableFunc(nodes, func(a, b string) int { return cmp.Compare(g.usedGPUs[a], g.usedGPUs[b]) })
+	slices.SortStableFunc(nodes, func(a, b string) int { return cmp.Compare(gen.usedGPUs[a], gen.usedGPUs[b]) })
 	p.nodes = nodes[:len(p.Members)]
 	for _, node := range p.nodes {
-		g.usedGPUs[node]++
+		gen.usedGPUs[node]++
 	}
 	return true
 }
 
-func (g planner) plan() runPlan {
+func (gen planner) plan() runPlan {
 	p := runPlan{
-		Codes:    []int{oneOf(g, 0, oneOf(g, failureCodes...))},
-		nomadJob: oneOf(g, false, true),
-		project:  oneOf(g, false, true),
-		every:    oneOf(g, "", "", everySecond, "1h"),
-		stop:     oneOf(g, noStop, noStop, noStop, stopPreempt, stopPreempt, stopPreempt, stopPause, stopCancel, stopMaxRun),
+		Codes:    []int{oneOf(gen, 0, oneOf(gen, failureCodes...))},
+		nomadJob: oneOf(gen, false, true),
+		project:  oneOf(gen, false, true),
+		every:    oneOf(gen, "", "", everySecond, "1h"),
+		stop:     oneOf(gen, noStop, noStop, noStop, stopPreempt, stopPreempt, stopPreempt, stopPause, stopCancel, stopMaxRun),
 		timing:   whileRunning,
 	}
 	switch p.every {
 	case "":
 	case everySecond:
-		p.Handler = oneOf(g, noHandler, savesAndContinues)
+		p.Handler = oneOf(gen, noHandler, savesAndContinues)
 	default:
-		p.Handler = oneOf(g, noHandler, savesAndContinues, savesAndExits)
+		p.Handler = oneOf(gen, noHandler, savesAndContinues, savesAndExits)
 	}
 	switch {
 	case p.stop == stopPreempt || p.stop == stopPause:
-		p.timing = oneOf(g, whileRunning, aroundExit, afterExit)
+		p.timing = oneOf(gen, whileRunning, aroundExit, afterExit)
 	case p.stop == noStop && p.Codes[0] != 0:
-		p.retries = g.IntN(2)
+		p.retries = gen.IntN(2)
 	}
 	// A new checkpoint resets the retry count, so with checkpoints the retry must succeed.
-	if p.retries > 0 && (p.every != "" || g.IntN(2) == 0) {
+	if p.retries > 0 && (p.every != "" || gen.IntN(2) == 0) {
 		p.Codes = append(p.Codes, 0)
 	}
 
-	for range oneOf(g, 1, 1, 1, 2, 2, 3) {
-		member := memberPlan{Role: oneOf(g, peerMember, earlyMember, dependentMember)}
+	for range oneOf(gen, 1, 1, 1, 2, 2, 3) {
+		member := memberPlan{Role: oneOf(gen, peerMember, earlyMember, dependentMember)}
 		if p.timing == aroundExit {
-			member.DelayMillis = g.IntN(500)
+			member.DelayMillis = gen.IntN(500)
 		}
-		member.Entries = [][]entryPlan{g.entries(p), g.entries(p)}
+		member.Entries = [][]entryPlan{gen.entries(p), gen.entries(p)}
 		p.Members = append(p.Members, member)
 	}
-	p.Members[g.IntN(len(p.Members))].Role = mainMember
+	p.Members[gen.IntN(len(p.Members))].Role = mainMember
 	return p
 }
 
 // entries generates what one member writes in one attempt.
-func (g planner) entries(p runPlan) []entryPlan {
+func (gen planner) entries(p runPlan) []entryPlan {
 	var entries []entryPlan
-	for count := 1 + g.IntN(8); len(entries) < count; {
-		e := g.entry()
+	for count := 1 + gen.IntN(8); len(entries) < count; {
+		e := gen.entry()
 		isTaken := slices.ContainsFunc(entries, func(other entryPlan) bool { return other.Place == e.Place && other.Name == e.Name })
 		// Such a job starts in its task directory, where secrets/ belongs to Nomad.
 		isNomads := p.nomadJob && !p.project && e.Place == "start" && strings.HasPrefix(e.Name, "secrets/")
@@ -204,23 +204,23 @@ func (g planner) entries(p runPlan) []entryPlan {
 	return entries
 }
 
-func (g planner) entry() entryPlan {
+func (gen planner) entry() entryPlan {
 	e := entryPlan{
-		Kind:  oneOf(g, "file", "file", "file", "file", "link", "directory"),
-		Place: oneOf(g, keptPlaces...),
-		Name:  oneOf(g, fileNames...),
-		Bytes: g.IntN(4096),
-		Late:  g.IntN(3) == 0,
+		Kind:  oneOf(gen, "file", "file", "file", "file", "link", "directory"),
+		Place: oneOf(gen, keptPlaces...),
+		Name:  oneOf(gen, fileNames...),
+		Bytes: gen.IntN(4096),
+		Late:  gen.IntN(3) == 0,
 	}
 	switch e.Kind {
 	case "directory":
-		e.Name = oneOf(g, directoryNames...)
+		e.Name = oneOf(gen, directoryNames...)
 	case "link":
-		e.Target = oneOf(g, slices.Concat(keptPlaces, scratchPlaces)...)
-		e.Relative = oneOf(g, false, true)
+		e.Target = oneOf(gen, slices.Concat(keptPlaces, scratchPlaces)...)
+		e.Relative = oneOf(gen, false, true)
 	}
-	if g.IntN(25) == 0 {
-		e.Bytes = 2<<20 + g.IntN(6<<20)
+	if gen.IntN(25) == 0 {
+		e.Bytes = 2<<20 + gen.IntN(6<<20)
 	}
 	return e
 }

@@ -186,7 +186,7 @@ func (r *generatedRun) awaitStatus(what string, done func(client.Gang) bool) (g 
 	r.eventually(waitTimeout, what, func() string {
 		var err error
 		g, err = r.tryStatus()
-		return missingUnless(err == nil && done(g), "it is %s, error %v", g.State, err)
+		return missingUnless(err == nil && done(g), "the gang is %s, error %v", g.State, err)
 	})
 	return g
 }

@@ -69,7 +69,7 @@ func startGeneratedCluster(t *testing.T) *testCluster {
 	noVideos := filepath.Join(t.TempDir(), "videos.hcl")
 	must(t, os.WriteFile(noVideos, nil, 0o644))
 
-	c := start(t, options{base: generatedPort, clients: len(victimNodes) + len(otherNodes), vars: map[string]string{
+	c := startCluster(t, clusterOptions{basePort: generatedPort, clients: len(victimNodes) + len(otherNodes), vars: map[string]string{
 		"bin_dir": bin, "videos": noVideos, "lane_idle": "5m", "protected": "1ms", "heartbeat_grace": "60s",
 	}})
 	c.bin = bin

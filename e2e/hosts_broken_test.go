@@ -11,7 +11,7 @@ import (
 
 // testBrokenNode cuts a node off from its peers only. It still reaches gangd, Nomad and Consul, and its idle lane
 // makes it the scheduler's first choice.
-func (c hostCluster) brokenNode() {
+func (c hostCluster) testBrokenNode() {
 	nodes := c.workers[:3]
 	template := c.templateOn("impatient", nodes, []string{"-join-timeout", "4s"})
 	// Each gang fills two nodes, so one of the three is always free.
@@ -23,7 +23,7 @@ func (c hostCluster) brokenNode() {
 
 	hit := c.await(c.submit(file), "success", hasSucceeded)
 	if hit.Attempt != 2 || !ranOn(hit.Attempts[0], broken) {
-		c.t.Errorf("want one failed attempt, on %s: %s", broken.name, describe(hit))
+		c.t.Errorf("want one failed attempt, on %s: %s", broken.name, describeGang(hit))
 	}
 	c.awaitNodeState(broken, client.NodeUnhealthy)
 	report, err := c.doctor()
@@ -33,13 +33,13 @@ func (c hostCluster) brokenNode() {
 	// The remaining gangs must succeed at their first attempt, so they use the default join timeout.
 	template = c.ddimOn(nodes...)
 	if next := c.await(c.submit(hostGang("next", template, size, 2, 0)), "success", hasSucceeded); next.Attempt != 1 {
-		c.t.Errorf("a gang failed after the node was marked unhealthy: %s", describe(next))
+		c.t.Errorf("a gang failed after the node was marked unhealthy: %s", describeGang(next))
 	}
 
 	c.restore()
 	all := hostGang("three", template, "gpus = 3\ngpus_per_node = 1", 2, 0)
 	if s := c.await(c.submit(all), "success", hasSucceeded); s.Attempt != 1 || !ranOn(s.Attempts[0], broken) {
-		c.t.Errorf("the repaired node %s did not run a gang: %s", broken.name, describe(s))
+		c.t.Errorf("the repaired node %s did not run a gang: %s", broken.name, describeGang(s))
 	}
 }
 

@@ -198,10 +198,10 @@ func (c hostCluster) configure(h *host, program, config string) {
 // connect points the test's clients and commands at the cluster, as seen from the server's host.
 func (c hostCluster) connect() {
 	c.target.Store(c.agents[0])
-	c.gangd = c.server.forward(c.t, func() string { return c.target.Load().address() + ":4750" })
+	c.gangdURL = c.server.forward(c.t, func() string { return c.target.Load().address() + ":4750" })
 	nomad := c.server.forward(c.t, func() string { return c.server.address() + ":4646" })
 	consul := c.server.forward(c.t, func() string { return "127.0.0.1:8500" })
-	c.env = slices.Concat(c.server.env, []string{"GANGD_ADDR=" + c.gangd, "NOMAD_ADDR=" + nomad, "CONSUL_HTTP_ADDR=" + consul})
+	c.env = slices.Concat(c.server.env, []string{"GANGD_ADDR=" + c.gangdURL, "NOMAD_ADDR=" + nomad, "CONSUL_HTTP_ADDR=" + consul})
 	c.client.Timeout = 30 * time.Second
 	var err error
 	c.nomad, err = nomadapi.NewClient(&nomadapi.Config{Address: nomad})
@@ -258,7 +258,7 @@ func (c hostCluster) powerOff(h *host) {
 }
 
 // findLeader returns the leader and the follower, and directs the test's requests to the follower.
-func (c hostCluster) roles() (leader, follower *host) {
+func (c hostCluster) findLeader() (leader, follower *host) {
 	c.t.Helper()
 	c.poll(waitTimeout, "an agent leads", func() string {
 		name := c.leaderName()

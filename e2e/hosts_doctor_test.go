@@ -11,12 +11,12 @@ import (
 )
 
 // awaitDoctorFinding runs gangd doctor against an agent until its findings contain the text.
-func (c hostCluster) doctorReports(agent *host, want string) {
+func (c hostCluster) awaitDoctorFinding(agent *host, want string) {
 	c.t.Helper()
 	defer c.target.Store(c.target.Swap(agent))
 	c.poll(waitTimeout, fmt.Sprintf("doctor on %s reports %q", agent.name, want), func() string {
 		report, err := c.tryRun("gangd", "doctor")
-		return missingUnless(err != nil && strings.Contains(withoutWarnings(report), want), "it prints %s", report)
+		return missingUnless(err != nil && strings.Contains(withoutWarnings(report), want), "the output is %s", report)
 	})
 }
 
@@ -33,7 +33,7 @@ func (c hostCluster) scriptJobs(filter string) (ids []string) {
 
 // requireDoctorPurgesLeftover cancels the script of a node that Nomad had marked disconnected, and requires that
 // gangd doctor -fix removes its lane's job. Nomad may otherwise keep such a job pending for a year.
-func (c hostCluster) doctorPurgesLeftover(survivors []survivor, h *host) {
+func (c hostCluster) requireDoctorPurgesLeftover(survivors []survivor, h *host) {
 	s := survivors[slices.IndexFunc(survivors, func(s survivor) bool { return s.Name() == "script-"+h.name })]
 	alive := fmt.Sprintf(`Status != "dead" and ID matches %q`, s.Members[0].Lane)
 	if jobs := c.scriptJobs(alive); len(jobs) != 1 {

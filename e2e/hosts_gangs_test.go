@@ -13,7 +13,7 @@ import (
 )
 
 // templateOn registers a variant of the reference template that is constrained to some nodes, and returns its name.
-// The other arguments are as for testCluster.template.
+// The other arguments are as for registerVariant.
 func (c hostCluster) templateOn(name string, nodes []*host, args []string, replace ...string) string {
 	c.t.Helper()
 	var names []string
@@ -22,7 +22,7 @@ func (c hostCluster) templateOn(name string, nodes []*host, args []string, repla
 		name += fmt.Sprint("-", h.number)
 	}
 	constraint := fmt.Sprintf("constraint {\nattribute = \"${node.unique.name}\"\nregexp = %q\n}\nparameterized {", strings.Join(names, "|"))
-	c.template(name, args, append(replace, "parameterized {", constraint)...)
+	c.registerVariant(name, args, append(replace, "parameterized {", constraint)...)
 	return name
 }
 
@@ -30,7 +30,7 @@ func (c hostCluster) ddimOn(nodes ...*host) string { return c.templateOn("ddim",
 
 // scriptOn registers a template that runs a shell script with protocol "none".
 func (c hostCluster) scriptOn(name string, nodes []*host, script string, replace ...string) string {
-	return c.templateOn(name, nodes, []string{c.write(name+".sh", script)},
+	return c.templateOn(name, nodes, []string{c.writeFile(name+".sh", script)},
 		append(replace, "= var.command", `= "/bin/sh"`, "= var.args", "= var.args\nprotocol = \"none\"")...)
 }
 
@@ -45,22 +45,22 @@ func scriptGang(name, template, attributes string) string {
 }
 
 // await waits until the gang's status meets a condition, and fails the test if the gang ends first.
-func (c hostCluster) await(id gang.ID, what string, holds func(ganginfo.Status) bool) (s ganginfo.Status) {
+func (c hostCluster) await(id gang.ID, what string, done func(ganginfo.Status) bool) (s ganginfo.Status) {
 	c.t.Helper()
 	c.poll(2*waitTimeout, fmt.Sprintf("%s: %s", id, what), func() string {
 		s = c.status(id)
-		if holds(s) {
+		if done(s) {
 			return ""
 		}
 		if s.State.Terminal() {
-			c.t.Fatalf("waiting for %s: %s", what, describe(s))
+			c.t.Fatalf("waiting for %s: %s", what, describeGang(s))
 		}
-		return describe(s)
+		return describeGang(s)
 	})
 	return s
 }
 
-func describe(s ganginfo.Status) string {
+func describeGang(s ganginfo.Status) string {
 	return fmt.Sprintf("%s is %s in attempt %d with %d failures and checkpoints %v: %s%s; earlier attempts: %+v",
 		s.ID, s.State, s.Attempt, s.Failures, s.Saved, s.Why, s.Reason, s.Attempts)
 }
@@ -101,7 +101,7 @@ type survivor struct {
 }
 
 // newSurvivor waits until all ranks of a gang run, and records their process IDs.
-func (c hostCluster) watch(s ganginfo.Status) survivor {
+func (c hostCluster) newSurvivor(s ganginfo.Status) survivor {
 	c.t.Helper()
 	var ranks []int
 	c.poll(waitTimeout, fmt.Sprintf("the ranks of %s run", s.ID), func() string {
@@ -124,7 +124,7 @@ func (c hostCluster) startSurvivors() (all []survivor) {
 	}
 	for id := range strings.FieldsSeq(string(c.submit(file.String()))) {
 		s := c.await(gang.ID(id), "first progress", func(s ganginfo.Status) bool { return isRunning(s) && c.progress(s) > 0 })
-		all = append(all, c.watch(s))
+		all = append(all, c.newSurvivor(s))
 	}
 	return all
 }
@@ -142,15 +142,15 @@ func (c hostCluster) progress(s ganginfo.Status) int {
 func (c hostCluster) requireUnharmed(survivors []survivor) {
 	c.t.Helper()
 	before := make(map[gang.ID]int)
-	for _, was := range survivors {
-		before[was.ID] = c.progress(c.status(was.ID))
+	for _, original := range survivors {
+		before[original.ID] = c.progress(c.status(original.ID))
 	}
-	for _, was := range survivors {
+	for _, original := range survivors {
 		harmed := func(s ganginfo.Status) bool { return !isRunning(s) || s.Attempt != 1 || s.Failures != 0 }
 		// Wait a few more steps, so that a returning node has received any orders from Nomad and the leader.
-		s := c.await(was.ID, "progress", func(s ganginfo.Status) bool { return harmed(s) || c.progress(s) > before[was.ID]+2 })
-		if ranks := rankPIDs(s); harmed(s) || !slices.Equal(ranks, was.ranks) {
-			c.t.Errorf("%s; its ranks were %v and are %v", describe(s), was.ranks, ranks)
+		s := c.await(original.ID, "progress", func(s ganginfo.Status) bool { return harmed(s) || c.progress(s) > before[original.ID]+2 })
+		if ranks := rankPIDs(s); harmed(s) || !slices.Equal(ranks, original.ranks) {
+			c.t.Errorf("%s; its ranks were %v and are %v", describeGang(s), original.ranks, ranks)
 		}
 	}
 }

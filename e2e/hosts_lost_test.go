@@ -25,7 +25,7 @@ const (
 
 // testLostNodes loses three nodes at the same time. Each runs interactive one-node gangs, which only lost_after can
 // move. All of them resume on the fourth node.
-func (c hostCluster) lostNodes() {
+func (c hostCluster) testLostNodes() {
 	off := c.workers[0]
 	cutOff := c.workers[1]
 	writer := c.workers[2]
@@ -33,28 +33,28 @@ func (c hostCluster) lostNodes() {
 	want := c.await(c.submit(hostGang("undisturbed", c.ddimOn(off), "gpus = 1", lostSteps, 0)), "success", hasSucceeded).Artifact.SHA256
 
 	const attributes = "gpus = 1\ntier = \"interactive\"\ncheckpoint { every = \"1s\" }"
-	writes := c.volumeWriterOn(writer, spare)
+	writerTemplate := c.volumeWriterOn(writer, spare)
 	files := []string{
 		hostGang("powered-off", c.ddimOn(off, spare), attributes, lostSteps, time.Second),
 		hostGang("cut-off", c.ddimOn(cutOff, spare), attributes, lostSteps, time.Second),
-		scriptGang("writer", writes, "gpus = 1\ntier = \"interactive\""),
-		lockingWriter(writes),
+		scriptGang("writer", writerTemplate, "gpus = 1\ntier = \"interactive\""),
+		lockingWriter(writerTemplate),
 	}
-	eligible := c.makeIneligible(spare)
+	makeEligible := c.makeIneligible(spare)
 	ids := strings.Fields(string(c.submit(strings.Join(files, ""))))
 	var first []ganginfo.Status
 	for _, id := range ids {
 		first = append(first, c.await(gang.ID(id), "a placement", func(s ganginfo.Status) bool { return s.State.Placed() }))
 	}
-	eligible()
+	makeEligible()
 
 	var cases sync.WaitGroup
 	run := func(name string, test func(hostCluster)) {
 		cases.Go(func() { c.t.(*testing.T).Run(name, func(t *testing.T) { test(c.with(t)) }) })
 	}
-	run("powered off", func(c hostCluster) { c.resumesAfterPowerOff(off, first[0].ID, want) })
-	run("cut-off attempt", func(c hostCluster) { c.outlivesCutOffAttempt(cutOff, first[1].ID, want) })
-	run("writable volume", func(c hostCluster) { c.neverWritesTwice(writer, first[2].ID, first[3].ID) })
+	run("powered off", func(c hostCluster) { c.testResumesAfterPowerOff(off, first[0].ID, want) })
+	run("cut-off attempt", func(c hostCluster) { c.testOutlivesCutOffAttempt(cutOff, first[1].ID, want) })
+	run("writable volume", func(c hostCluster) { c.testOneWriterAtATime(writer, first[2].ID, first[3].ID) })
 	cases.Wait()
 
 	published := c.resultFiles()
@@ -97,7 +97,7 @@ func inAttempt(n int) func(ganginfo.Status) bool {
 	return func(s ganginfo.Status) bool { return s.Attempt >= n && isRunning(s) }
 }
 
-func (c hostCluster) resumesAfterPowerOff(h *host, id gang.ID, want string) {
+func (c hostCluster) testResumesAfterPowerOff(h *host, id gang.ID, want string) {
 	c.await(id, "a checkpoint", hasCheckpoint)
 	began := time.Now()
 	c.powerOff(h)
@@ -110,7 +110,7 @@ func (c hostCluster) resumesAfterPowerOff(h *host, id gang.ID, want string) {
 	// The timeout counts from the last heartbeat, which a busy machine may have delayed. How long
 	// processes then take to start depends on the other tests, and is left to the start benchmark.
 	if givenUp < interactiveLostAfter/2 || placed > offAfter+interactiveLostAfter+10*time.Second || s.Attempts[0].SavedStep == 0 {
-		c.t.Errorf("want a placement with a checkpoint within 10 s of lost_after (%s): %s", interactiveLostAfter, describe(s))
+		c.t.Errorf("want a placement with a checkpoint within 10 s of lost_after (%s): %s", interactiveLostAfter, describeGang(s))
 	}
 	c.requireResult(id, 2, want)
 }
@@ -119,20 +119,20 @@ func (c hostCluster) requireResult(id gang.ID, attempt int, want string) {
 	c.t.Helper()
 	s := c.await(id, "success", hasSucceeded)
 	if by := c.publishedBy(id); s.Attempt != attempt || by != attempt || s.Artifact.SHA256 != want {
-		c.t.Errorf("attempt %d published %s, want %s from attempt %d: %s", by, s.Artifact.SHA256, want, attempt, describe(s))
+		c.t.Errorf("attempt %d published %s, want %s from attempt %d: %s", by, s.Artifact.SHA256, want, attempt, describeGang(s))
 	}
 }
 
 // testOutlivesCutOffAttempt lets the cut-off first attempt run to its end with access to the blob store, and requires
 // that it does not affect its successors.
-func (c hostCluster) outlivesCutOffAttempt(h *host, id gang.ID, want string) {
+func (c hostCluster) testOutlivesCutOffAttempt(h *host, id gang.ID, want string) {
 	first := c.await(id, "a checkpoint", hasCheckpoint)
-	reaches := func(step int) {
+	awaitStep := func(step int) {
 		c.t.Helper()
 		line := fmt.Sprintf("attempt 1: step %d of", step)
 		c.poll(waitTimeout, "the cut-off attempt keeps running", func() string {
 			log := c.rankLog(first)
-			return missingUnless(strings.Contains(log, line), "its log lacks %q:\n%s", line, log)
+			return missingUnless(strings.Contains(log, line), "the log lacks %q:\n%s", line, log)
 		})
 	}
 	c.isolate(h)
@@ -140,19 +140,19 @@ func (c hostCluster) outlivesCutOffAttempt(h *host, id gang.ID, want string) {
 	// The runner logs every third step. Seven steps after the cut, the keeper must have noticed that it has lost
 	// contact. Until the leader declares the attempt lost, nothing else touches its checkpoints.
 	noticed := 3*strings.Count(c.rankLog(first), "attempt 1: step ") + 9
-	reaches(noticed)
+	awaitStep(noticed)
 	before := c.blobFiles("checkpoints/" + string(id))
-	reaches(noticed + 3)
+	awaitStep(noticed + 3)
 	if after := c.blobFiles("checkpoints/" + string(id)); len(c.status(id).Attempts) == 0 && !slices.Equal(before, after) {
 		c.t.Errorf("the cut-off attempt changed its checkpoints from %v to %v", before, after)
 	}
 
 	c.await(id, "a checkpoint of the successor", func(s ganginfo.Status) bool { return hasCheckpoint(s) && s.Saved[0].Attempt == 2 })
-	reaches(lostSteps)
+	awaitStep(lostSteps)
 	// A third attempt can only resume from the successor's checkpoint if that is intact.
 	second := c.status(id)
 	if !isRunning(second) {
-		c.t.Fatalf("the successor did not outlast the cut-off attempt: %s", describe(second))
+		c.t.Fatalf("the successor did not outlast the cut-off attempt: %s", describeGang(second))
 	}
 	c.ranks(second)[0].kill(c.t)
 	third := c.await(id, "a checkpoint of a third attempt", func(s ganginfo.Status) bool { return hasCheckpoint(s) && s.Saved[0].Attempt == 3 })
@@ -160,7 +160,7 @@ func (c hostCluster) outlivesCutOffAttempt(h *host, id gang.ID, want string) {
 		c.t.Errorf("the cut-off attempt stored its result: %v", files)
 	}
 	if third.Saved[0].Step <= second.Saved[0].Step {
-		c.t.Errorf("the third attempt did not resume from step %d: %s", second.Saved[0].Step, describe(third))
+		c.t.Errorf("the third attempt did not resume from step %d: %s", second.Saved[0].Step, describeGang(third))
 	}
 	c.requireResult(id, 3, want)
 }

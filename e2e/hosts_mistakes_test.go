@@ -14,9 +14,9 @@ const mistakeDuration = 5 * time.Second
 // testMistypedPrefix restarts the follower with a different consul.prefix. That agent finds the lock free under its
 // prefix, sees the real leader's lanes in Nomad, and is listed in the catalog from which nodes choose an agent. It
 // must not harm the running gangs.
-func (c hostCluster) mistypedPrefix() {
+func (c hostCluster) testMistypedPrefix() {
 	survivors := c.startSurvivors()
-	leader, follower := c.roles()
+	leader, follower := c.findLeader()
 	c.target.Store(leader)
 	config := filepath.Join(follower.dir, "gangd.hcl")
 	correct := c.readText(config)
@@ -25,10 +25,10 @@ func (c hostCluster) mistypedPrefix() {
 		must(c.t, os.WriteFile(config, []byte(text), 0o644))
 		follower.start(c.t, "gangd")
 	}
-	advised := c.expectAdvice("consul.prefix", follower)
+	awaitAdvice := c.expectAdvice("consul.prefix", follower)
 	reconfigure(correct + `consul { prefix = "gangd-prod" }`)
 	defer reconfigure(correct)
-	advised()
+	awaitAdvice()
 
 	// Without its leader, a node tries every agent in the catalog.
 	c.workers[0].cut(c.t, []*host{leader})
@@ -38,15 +38,15 @@ func (c hostCluster) mistypedPrefix() {
 }
 
 // testEmptyConsul replaces the Consul server, and restores its snapshot only after an agent has found it empty.
-func (c hostCluster) emptyConsul() {
+func (c hostCluster) testEmptyConsul() {
 	survivors := c.startSurvivors()
 	snapshot := filepath.Join(c.t.TempDir(), "backup.snap")
 	c.run("consul", "snapshot", "save", snapshot)
-	advised := c.expectAdvice("consul snapshot restore", c.agents...)
+	awaitAdvice := c.expectAdvice("consul snapshot restore", c.agents...)
 	c.server.stop(c.t, "consul", syscall.SIGKILL)
 	must(c.t, os.RemoveAll(filepath.Join(c.server.dir, "consul")))
 	c.server.start(c.t, "consul")
-	advised()
+	awaitAdvice()
 	time.Sleep(mistakeDuration)
 	c.run("consul", "snapshot", "restore", snapshot)
 	c.restore()
@@ -55,15 +55,15 @@ func (c hostCluster) emptyConsul() {
 
 // expectAdvice returns a function that waits until one of the agents has logged a new warning or error with the text.
 func (c hostCluster) expectAdvice(text string, agents ...*host) (wait func()) {
-	read := make(map[*host]int)
+	logOffsets := make(map[*host]int)
 	for _, h := range agents {
-		read[h] = len(c.readText(h.logFile("gangd")))
+		logOffsets[h] = len(c.readText(h.logFile("gangd")))
 	}
 	return func() {
 		c.t.Helper()
 		c.poll(waitTimeout, "an agent logs advice", func() string {
 			for _, h := range agents {
-				for line := range strings.Lines(c.readText(h.logFile("gangd"))[read[h]:]) {
+				for line := range strings.Lines(c.readText(h.logFile("gangd"))[logOffsets[h]:]) {
 					if strings.Contains(line, text) && (strings.Contains(line, "[WARN]") || strings.Contains(line, "[ERROR]")) {
 						c.t.Log(line)
 						return ""

@@ -247,21 +247,21 @@ func (h *host) forward(t testing.TB, target func() string) string {
 func dialIn(ctx context.Context, namespace, address string) (net.Conn, error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	own, err := os.Open("/proc/thread-self/ns/net")
+	ownNamespace, err := os.Open("/proc/thread-self/ns/net")
 	if err != nil {
 		return nil, err
 	}
-	defer own.Close()
-	other, err := os.Open(namespace)
+	defer ownNamespace.Close()
+	targetNamespace, err := os.Open(namespace)
 	if err != nil {
 		return nil, err
 	}
-	defer other.Close()
-	if err := unix.Setns(int(other.Fd()), unix.CLONE_NEWNET); err != nil {
+	defer targetNamespace.Close()
+	if err := unix.Setns(int(targetNamespace.Fd()), unix.CLONE_NEWNET); err != nil {
 		return nil, err
 	}
 	defer func() {
-		if err := unix.Setns(int(own.Fd()), unix.CLONE_NEWNET); err != nil {
+		if err := unix.Setns(int(ownNamespace.Fd()), unix.CLONE_NEWNET); err != nil {
 			panic(err) // other tests would run on this thread, in the wrong namespace
 		}
 	}()

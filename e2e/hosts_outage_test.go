@@ -41,11 +41,11 @@ videos {
 `
 
 // testLongOutage stops all agents while two PyTorch gangs train, a video renders and a gang appends to a shared file.
-func (c hostCluster) longOutage() {
+func (c hostCluster) testLongOutage() {
 	finishPausedTraining := c.startPausedTraining()
-	training := c.watch(c.await(c.submitOutageTraining(), "a checkpoint", hasCheckpoint))
+	training := c.newSurvivor(c.await(c.submitOutageTraining(), "a checkpoint", hasCheckpoint))
 	writer := c.startWriter("production")
-	c.template("video", []string{})
+	c.registerVariant("video", []string{})
 	viewer := user{testCluster: c.testCluster}
 	video := viewer.requestVideo("", "a red ball bounces over a blue sea")
 	var rendering ganginfo.Status
@@ -69,14 +69,14 @@ func (c hostCluster) longOutage() {
 	time.Sleep(*hostOutage)
 	c.poll(waitTimeout, "the video is rendered without an agent", func() string {
 		log := c.rankLog(rendering)
-		return missingUnless(strings.Contains(log, lastStep), "its log is:\n%s", log)
+		return missingUnless(strings.Contains(log, lastStep), "the log is:\n%s", log)
 	})
 	c.restore()
 
 	c.finishWriter(writer)
 	c.requireDelivered(viewer, video.ID)
 	if s := c.status(rendering.ID); s.Attempt != 1 {
-		c.t.Errorf("the video was rendered again: %s", describe(s))
+		c.t.Errorf("the video was rendered again: %s", describeGang(s))
 	}
 	c.requireUnharmed([]survivor{training})
 	trained := time.Duration(c.lastSavedStep(training.Status)-stepBefore) * trainingStep
@@ -85,7 +85,7 @@ func (c hostCluster) longOutage() {
 		c.t.Error("the training paused")
 	}
 	if s := c.awaitState(training.ID, trainingTimeout, gang.Succeeded); s.Attempt != 1 || s.Failures != 0 {
-		c.t.Error(describe(s))
+		c.t.Error(describeGang(s))
 	}
 	finishPausedTraining()
 }
@@ -120,7 +120,7 @@ func (c hostCluster) requireDelivered(viewer user, id string) {
 	if v := viewer.awaitEnd(id, waitTimeout); v.Status != "completed" {
 		c.t.Fatalf("the video is %s: %+v", v.Status, v.Outcome)
 	}
-	response, err := c.client.Get(c.gangd + "/v1/videos/" + id + "/content")
+	response, err := c.client.Get(c.gangdURL + "/v1/videos/" + id + "/content")
 	must(c.t, err)
 	defer response.Body.Close()
 	content, err := io.ReadAll(response.Body)

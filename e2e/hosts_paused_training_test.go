@@ -29,9 +29,9 @@ func (c hostCluster) startPausedTraining() (finish func()) {
 	checkpoints := filepath.Join(c.dir, "volume", "checkpoints")
 	must(c.t, os.Mkdir(checkpoints, 0o755))
 	onVolume := strings.NewReplacer(`job "finetune"`, `job "paused"`, `checkpoint_layout = "merged"`, fmt.Sprintf("checkpoint_dir = %q", checkpoints))
-	script := c.write("impatient.py", fmt.Sprintf(shortTimeoutTraining, filepath.Join(c.root, "jobspecs/finetune/train.py")))
+	script := c.writeFile("impatient.py", fmt.Sprintf(shortTimeoutTraining, filepath.Join(c.root, "jobspecs/finetune/train.py")))
 	c.run("nomad", "job", "run", "-var", "python="+torchPython(c.t), "-var", "script="+script, "-var", "memory=2048", "-var", "run_as=",
-		c.write("paused.nomad.hcl", onVolume.Replace(string(template))))
+		c.writeFile("paused.nomad.hcl", onVolume.Replace(string(template))))
 	submit := func(step time.Duration) gang.ID {
 		return c.submit(scriptGang("paused", "paused", fmt.Sprintf(`gpus = 2
 gpus_per_node = 1
@@ -51,7 +51,7 @@ checkpoint { every = "10s" }`, step.Seconds())))
 	id := c.await(submit(trainingStep), "a checkpoint", hasCheckpoint).ID
 	return func() {
 		got, s := model(id)
-		c.t.Logf("the paused training: %s", describe(s))
+		c.t.Logf("the paused training: %s", describeGang(s))
 		if !bytes.Equal(got, want) || s.Failures != 0 || s.Times.Resumed == 0 && len(s.Attempts) < 2 {
 			c.t.Errorf("want the model of an undisturbed run after a pause, with no retry spent; equal: %t", bytes.Equal(got, want))
 		}

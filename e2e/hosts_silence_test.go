@@ -18,7 +18,7 @@ func startFaultTimer() (wait func()) {
 }
 
 // testNodesCutOff injects a different fault into each of three nodes.
-func (c hostCluster) nodesCutOff() {
+func (c hostCluster) testNodesCutOff() {
 	withoutAgents := c.workers[0]
 	withoutNomad := c.workers[2]
 	stopped := c.workers[3]
@@ -36,7 +36,7 @@ func (c hostCluster) nodesCutOff() {
 	waiting := c.submit(newGang)
 	wait()
 	if s, n := c.status(waiting), c.node(withoutAgents.name); s.Attempt != 0 || n.State != client.NodeSilent {
-		c.t.Errorf("%s is %s, and should be silent and get no work: %s", n.Name, n.State, describe(s))
+		c.t.Errorf("%s is %s, and should be silent and get no work: %s", n.Name, n.State, describeGang(s))
 	}
 	withoutAgents.heal(c.t)
 	// Nomad takes up to 30 s to give up on a client, and only then would end its allocations.
@@ -56,7 +56,7 @@ func (c hostCluster) nodesCutOff() {
 		c.t.Errorf("the idle lane %s did not survive its Nomad client's restart: the next gang ran in %s", cold.Members[0].Lane, warm.Members[0].Lane)
 	}
 	c.requireUnharmed(survivors)
-	c.doctorPurgesLeftover(survivors, withoutNomad)
+	c.requireDoctorPurgesLeftover(survivors, withoutNomad)
 }
 
 // awaitReportedAllocations waits until Nomad's servers know that all allocations have started. A short gang can
@@ -84,7 +84,7 @@ func (c hostCluster) stopAgents() {
 	}
 }
 
-func (c hostCluster) agentsStopped() {
+func (c hostCluster) testAgentsStopped() {
 	survivors := c.startSurvivors()
 	writer := c.startWriter("interactive")
 	locking := c.awaitWrite(c.submit(lockingWriter(writer.Template)), "1")
@@ -92,30 +92,30 @@ func (c hostCluster) agentsStopped() {
 	wait := startFaultTimer()
 	c.awaitPause(writer)
 	c.poll(waitTimeout, "the lock's holder is killed", func() string {
-		return missingUnless(len(rankPIDs(locking)) == 0, "its log is:\n%s", c.rankLog(locking))
+		return missingUnless(len(rankPIDs(locking)) == 0, "the log is:\n%s", c.rankLog(locking))
 	})
 	wait()
 	c.restore()
 	c.requireUnharmed(survivors)
 	c.finishWriter(writer)
 	if s := c.awaitWrite(locking.ID, "2"); s.Failures != 0 || !strings.Contains(s.Attempts[0].Why, ".lock could block") {
-		c.t.Errorf("want a requeue that spends no retry and names the lock: %s", describe(s))
+		c.t.Errorf("want a requeue that spends no retry and names the lock: %s", describeGang(s))
 	}
 }
 
 // testLeaderCutFromConsul blocks the leader's RPCs to the Consul server. Its local Consul agent, gossip and its links
 // to the nodes keep working.
-func (c hostCluster) leaderCutFromConsul() {
+func (c hostCluster) testLeaderCutFromConsul() {
 	survivors := c.startSurvivors()
-	leader, follower := c.roles()
+	leader, follower := c.findLeader()
 	leader.cut(c.t, []*host{c.server}, tcpPort(consulRPCPort)...)
 	wait := startFaultTimer()
 	c.poll(waitTimeout, follower.name+" leads", func() string {
 		name := c.leaderName()
 		return missingUnless(name == follower.name, "the lock's holder is %q", name)
 	})
-	c.doctorReports(follower, leader.name+": the agent could not take over")
-	c.doctorReports(leader, leader.name+" cannot use Consul")
+	c.awaitDoctorFinding(follower, leader.name+": the agent could not take over")
+	c.awaitDoctorFinding(leader, leader.name+" cannot use Consul")
 	c.requireUnharmed(survivors)
 	wait()
 	c.restore()

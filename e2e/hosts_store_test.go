@@ -27,12 +27,12 @@ func (c hostCluster) unmountStore(h *host) (mount func()) {
 }
 
 // testUnmountedStore unmounts the store on a node whose gang has to resume, and on a follower that restarts.
-func (c hostCluster) unmountedStore() {
-	leader, follower := c.roles()
+func (c hostCluster) testUnmountedStore() {
+	leader, follower := c.findLeader()
 	c.target.Store(leader)
 	node := c.workers[3]
 	id := c.submit(hostGang("resumes", c.ddimOn(node), "gpus = 1\ncheckpoint { every = \"1s\" }", 1000, 500*time.Millisecond))
-	running := c.watch(c.await(id, "a checkpoint", func(s ganginfo.Status) bool { return len(s.Saved) > 0 }))
+	running := c.newSurvivor(c.await(id, "a checkpoint", func(s ganginfo.Status) bool { return len(s.Saved) > 0 }))
 
 	mountNode := c.unmountStore(node)
 	mountFollower := c.unmountStore(follower)
@@ -43,7 +43,7 @@ func (c hostCluster) unmountedStore() {
 	waiting := c.status(id)
 	manifests, _ := filepath.Glob(filepath.Join(c.dir, "../blob/checkpoints", string(id), "*/manifest.json"))
 	if len(waiting.Saved) == 0 || len(manifests) < len(waiting.Saved) {
-		c.t.Fatalf("%s; the store has %v", describe(waiting), manifests)
+		c.t.Fatalf("%s; the store has %v", describeGang(waiting), manifests)
 	}
 
 	follower.stop(c.t, "gangd", syscall.SIGTERM)
@@ -64,7 +64,7 @@ func (c hostCluster) unmountedStore() {
 	mountFollower()
 	resumed := c.await(id, "a new checkpoint", func(s ganginfo.Status) bool { return len(s.Saved) == 0 || s.Saved[0].Attempt > 1 })
 	if resumed.Attempt != 2 || c.progress(resumed) <= c.progress(waiting) {
-		c.t.Errorf("want a second attempt that resumes after step %d: %s", c.progress(waiting), describe(resumed))
+		c.t.Errorf("want a second attempt that resumes after step %d: %s", c.progress(waiting), describeGang(resumed))
 	}
 	c.awaitNodeState(node, client.NodeReady)
 	c.awaitFindings(false, "not mounted")

@@ -26,16 +26,16 @@ func TestHosts(t *testing.T) {
 			test(c)
 		})
 	}
-	run("nodes cut off", hostCluster.nodesCutOff)
-	run("agents stopped", hostCluster.agentsStopped)
-	run("leader cut from Consul", hostCluster.leaderCutFromConsul)
-	run("mistyped prefix", hostCluster.mistypedPrefix)
-	run("empty Consul", hostCluster.emptyConsul)
-	run("lost nodes", hostCluster.lostNodes)
-	run("broken node", hostCluster.brokenNode)
-	run("unmounted store", hostCluster.unmountedStore)
+	run("nodes cut off", hostCluster.testNodesCutOff)
+	run("agents stopped", hostCluster.testAgentsStopped)
+	run("leader cut from Consul", hostCluster.testLeaderCutFromConsul)
+	run("mistyped prefix", hostCluster.testMistypedPrefix)
+	run("empty Consul", hostCluster.testEmptyConsul)
+	run("lost nodes", hostCluster.testLostNodes)
+	run("broken node", hostCluster.testBrokenNode)
+	run("unmounted store", hostCluster.testUnmountedStore)
 	c.requireNoLeftovers()
 	if *hostOutage > 0 {
-		run("long outage", hostCluster.longOutage)
+		run("long outage", hostCluster.testLongOutage)
 	}
 }

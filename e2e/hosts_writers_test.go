@@ -42,7 +42,7 @@ func (c hostCluster) awaitPause(s ganginfo.Status) {
 	c.t.Helper()
 	c.poll(waitTimeout, "the writer is paused", func() string {
 		log := c.rankLog(s)
-		return missingUnless(strings.Contains(log, "Paused: no contact"), "its log is:\n%s", log)
+		return missingUnless(strings.Contains(log, "Paused: no contact"), "the log is:\n%s", log)
 	})
 }
 
@@ -54,12 +54,12 @@ func (c hostCluster) finishWriter(writer ganginfo.Status) {
 	must(c.t, os.WriteFile(c.sharedFile(writer.ID)+".end", nil, 0o644))
 	s := c.await(writer.ID, "success", hasSucceeded)
 	if s.Attempt != 1 || s.Failures != 0 || strings.Trim(c.written(s.ID), "1") != "" {
-		c.t.Errorf("the outage restarted the writer: %s", describe(s))
+		c.t.Errorf("the outage restarted the writer: %s", describeGang(s))
 	}
 	c.t.Logf("the writer was paused for %d ms, and ran for %d ms", s.Times.PausedMillis, s.RunMillis)
 }
 
-func (c hostCluster) neverWritesTwice(h *host, id, locking gang.ID) {
+func (c hostCluster) testOneWriterAtATime(h *host, id, locking gang.ID) {
 	first := c.awaitWrite(id, "1")
 	c.awaitWrite(locking, "1")
 	// Make the node ineligible first. Otherwise one late heartbeat of the spare node would make four nodes silent at

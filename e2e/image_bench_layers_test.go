@@ -78,7 +78,7 @@ func (c *testCluster) checkStackedLayers(image string) {
 	if err != nil || len(want) == 0 {
 		c.t.Fatalf("run the layers' commands: %v\n%s", err, want)
 	}
-	c.write("listing", string(want))
+	c.writeFile("listing", string(want))
 	id := c.submitImageJob(image, "", "cd /; "+stackListing+` | diff "$GANGD_FILES_DIR/listing" -`, "listing")
 	c.awaitState(id, importTimeout, gang.Succeeded)
 	c.t.Logf("both members match a listing of %d lines", bytes.Count(want, []byte("\n")))

@@ -33,7 +33,7 @@ func startDockerRegistry(t testing.TB, port int, layerDir string) dockerRegistry
 	must(t, err)
 	defer log.Close()
 	config := fmt.Sprintf("version: 0.1\nhttp: {addr: %q}\nstorage: {filesystem: {rootdirectory: %q}}\n", r.address, c.dir)
-	cmd := exec.CommandContext(t.Context(), "docker-registry", "serve", c.write("config.yml", config))
+	cmd := exec.CommandContext(t.Context(), "docker-registry", "serve", c.writeFile("config.yml", config))
 	cmd.Env = []string{"HOME=" + c.dir, "OTEL_TRACES_EXPORTER=none"} // version 3 exports traces by default
 	cmd.Stdout = log
 	cmd.Stderr = log
@@ -42,7 +42,7 @@ func startDockerRegistry(t testing.TB, port int, layerDir string) dockerRegistry
 	t.Cleanup(func() { _ = cmd.Wait() })
 	c.eventually(waitTimeout, "the registry listens", func() string {
 		text := c.readText(r.log)
-		return missingUnless(strings.Contains(text, "listening on"), "its log is: %s", text)
+		return missingUnless(strings.Contains(text, "listening on"), "the log is: %s", text)
 	})
 
 	r.base, err = mutate.ConfigFile(empty.Image, &v1.ConfigFile{OS: "linux", Architecture: runtime.GOARCH, RootFS: v1.RootFS{Type: "layers"},

@@ -52,7 +52,7 @@ func BenchmarkImages(b *testing.B) {
 	})
 	stacked := registry.push(b, "stacked", stackedLayers(b)...)
 	run("layers", func(_ *testing.B, c *testCluster) { c.checkStackedLayers(stacked) })
-	run("training", func(_ *testing.B, c *testCluster) { c.installsTrainsAndResumes(stacked) })
+	run("training", func(_ *testing.B, c *testCluster) { c.testInstallTrainAndResume(stacked) })
 }
 
 // reportWithin reports a metric, and fails if it exceeds its limit. It also logs the value, because a failed
@@ -67,7 +67,7 @@ func reportWithin(b *testing.B, value, limit float64, unit string) {
 }
 
 func startImageCluster(b *testing.B) *testCluster {
-	c := start(b, options{base: *imagesPort, clients: 2, vars: map[string]string{
+	c := startCluster(b, clusterOptions{basePort: *imagesPort, clients: 2, vars: map[string]string{
 		"tenant_images": "true", "log_level": "INFO", "heartbeat_grace": "60s", "protected": "1s",
 	}})
 	c.unprivilegedUser()
@@ -108,8 +108,8 @@ job "image" {
 
 // submitImageJob runs a script in an image. The files are in the cluster's directory.
 func (c *testCluster) submitImageJob(image, attributes, script string, files ...string) gang.ID {
-	c.write("job.sh", script)
-	job := c.write("job.nomad.hcl", fmt.Sprintf(imageJob, strings.Join(append(files, "job.sh"), ","), attributes, image))
+	c.writeFile("job.sh", script)
+	job := c.writeFile("job.nomad.hcl", fmt.Sprintf(imageJob, strings.Join(append(files, "job.sh"), ","), attributes, image))
 	ctx, cancel := context.WithTimeout(c.t.Context(), importTimeout)
 	defer cancel()
 	var notes bytes.Buffer
@@ -194,7 +194,7 @@ func (c *testCluster) measureStart(registry dockerRegistry, image, check string)
 }
 
 func (c *testCluster) agentPID(name string) int {
-	pid, err := strconv.Atoi(c.agent("pid", name))
+	pid, err := strconv.Atoi(c.controlAgent("pid", name))
 	must(c.t, err)
 	return pid
 }

@@ -33,7 +33,7 @@ OMP_NUM_THREADS=1 exec python -u /usr/share/trainer/train.py --steps=200 --step-
 
 // testInstallTrainAndResume preempts a job that installs its DDP program as root, and compares its model with an
 // undisturbed run's.
-func (c *testCluster) installsTrainsAndResumes(image string) {
+func (c *testCluster) testInstallTrainAndResume(image string) {
 	source := c.t.TempDir()
 	must(c.t, os.CopyFS(source, fstest.MapFS{
 		"DEBIAN/control":             {Data: []byte(trainerControl)},
@@ -58,7 +58,7 @@ func (c *testCluster) installsTrainsAndResumes(image string) {
 
 	id := submit(0.15)
 	c.awaitBothMembers(id, "starting after step 0")
-	c.awaitState(c.submit(gangFile("urgent", shape(1, 1, `tier = "interactive"`), small+"steps = 2")), waitTimeout, gang.Succeeded)
+	c.awaitState(c.submit(gangFile("urgent", shape(1, 1, `tier = "interactive"`), smallParams+"steps = 2")), waitTimeout, gang.Succeeded)
 	model, step := result(id, 2)
 	c.t.Logf("resumed after step %s", step)
 	if step == "0" {

@@ -90,38 +90,38 @@ func (r *tokenRegistry) push(repository, tag string) string {
 }
 
 // testGrantedCredentials pulls a private image with the agent's credential helper, whose token changes.
-func grantedCredentials(t *testing.T, c *testCluster) {
+func testGrantedCredentials(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	c.run("nomad", "job", "run", "-detach", "jobspecs/jobspec/jobspec.nomad.hcl")
 	origin := startTokenRegistry(t, c)
 	origin.write("token", "token-of-monday")
-	job := c.write("private.nomad.hcl", fmt.Sprintf(jobWithoutAuth, origin.push("vision/train", "1")))
+	job := c.writeFile("private.nomad.hcl", fmt.Sprintf(jobWithoutAuth, origin.push("vision/train", "1")))
 	granted, other := c.tenant("granted"), c.tenant("not-granted")
-	succeeds := func(args ...string) gang.ID {
+	requireSuccess := func(args ...string) gang.ID {
 		words := strings.Fields(granted.run("gangd", args...))
 		id := gang.ID(words[len(words)-1]) // the ID follows any notes
 		c.awaitState(id, 2*waitTimeout, gang.Succeeded)
-		wantOutput(t, granted.run("gangd", "logs", string(id)), "running 1")
+		requireSubstrings(t, granted.run("gangd", "logs", string(id)), "running 1")
 		return id
 	}
 
 	config := c.configOf("gangd-0")
 	config.reload(fmt.Sprintf(`tenant "granted" { image_credentials = ["%s/vision/*"] }`, origin.host))
-	first := succeeds("submit", "-detach", job)
-	other.refuses([]string{"submit", "-detach", job}, "denied", "image_auth", "image_credentials")
+	first := requireSuccess("submit", "-detach", job)
+	other.requireRefusal([]string{"submit", "-detach", job}, "denied", "image_auth", "image_credentials")
 
 	origin.write("token", "token-of-tuesday")
-	succeeds("rerun", "-detach", string(first))
+	requireSuccess("rerun", "-detach", string(first))
 	engineer := newEngineer(t, granted, fstest.MapFS{"train.sh": {Data: []byte("echo running $VERSION")}})
 	stdout, _ := engineer.requireRun(0, "-image", origin.push("vision/train", "2"), "--", "sh", "train.sh")
-	wantOutput(t, stdout, "running 2")
+	requireSubstrings(t, stdout, "running 2")
 	if strings.Contains(c.run("consul", "kv", "get", "-recurse", "gangd/")+c.agentOutput(), "token-of-") {
 		t.Error("a token is stored or logged")
 	}
 
 	config.reload("")
-	granted.refuses([]string{"submit", "-detach", job}, "denied", "image_credentials")
-	granted.refuses([]string{"rerun", "-detach", string(first)}, "denied", "image_credentials")
+	granted.requireRefusal([]string{"submit", "-detach", job}, "denied", "image_credentials")
+	granted.requireRefusal([]string{"rerun", "-detach", string(first)}, "denied", "image_credentials")
 	c.awaitIdle(waitTimeout)
 	c.run("gangd", "model", "remove", "-all", "tenant-image:granted:"+origin.host+"/vision/train")
 }

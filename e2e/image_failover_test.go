@@ -19,13 +19,13 @@ import (
 )
 
 // testImportAcrossFailover kills the leader while a submission waits for the second of two layers.
-func importAcrossFailover(t *testing.T, c *testCluster) {
+func testImportAcrossFailover(t *testing.T, c *testCluster) {
 	if os.Geteuid() != 0 && os.Getenv("CI") == "" {
 		t.Skip("images need root")
 	}
 	t.Cleanup(c.cancelAll)
 	job := strings.NewReplacer(`job "custom"`, `job "imported"`, `allow_overrides = [`, `allow_overrides = ["image", `, "14336", "0")
-	c.run("nomad", "job", "run", c.write("imported.nomad.hcl", job.Replace(c.readFile(c.root, "jobspecs/custom/custom.nomad.hcl"))))
+	c.run("nomad", "job", "run", c.writeFile("imported.nomad.hcl", job.Replace(c.readFile(c.root, "jobspecs/custom/custom.nomad.hcl"))))
 	defer c.run("nomad", "job", "stop", "-purge", "-detach", "imported")
 
 	var mu sync.Mutex
@@ -48,7 +48,7 @@ func importAcrossFailover(t *testing.T, c *testCluster) {
 		}
 	})
 	image := origin.push("team/app:1", v1.Config{Cmd: []string{"sh", "-c", "echo member $NODE_RANK is $(id -u)"}}, imageLayer(t, "sh"), imageLayer(t, "id"))
-	file := c.write("imported.hcl", fmt.Sprintf(`gang "imported" {
+	file := c.writeFile("imported.hcl", fmt.Sprintf(`gang "imported" {
 		template      = "imported"
 		gpus          = %d
 		gpus_per_node = 1
@@ -82,7 +82,7 @@ func importAcrossFailover(t *testing.T, c *testCluster) {
 	c.awaitState(gang.ID(id), waitTimeout, gang.Succeeded)
 	logs := c.run("gangd", "logs", id)
 	for member := range chaosClients {
-		wantOutput(t, logs, fmt.Sprintf("member %d is 0", member))
+		requireSubstrings(t, logs, fmt.Sprintf("member %d is 0", member))
 	}
 	c.awaitIdle(laneIdle + waitTimeout)
 	mu.Lock()

@@ -116,7 +116,7 @@ func (c *testCluster) registerImageTemplate(id, image, config string) {
 }
 
 // testContainerImages runs gangs from an OCI image on one node, and preempts them.
-func containerImages(t *testing.T, c *testCluster) {
+func testContainerImages(t *testing.T, c *testCluster) {
 	if os.Geteuid() != 0 && os.Getenv("CI") == "" {
 		t.Skip("images need root")
 	}
@@ -133,15 +133,15 @@ func containerImages(t *testing.T, c *testCluster) {
 	script := c.startImageScript(image)
 	c.registerImageTemplate("boxed", image, `command = "/bin/gangd-ddim"
 		private_network = true`)
-	const params = small + "steps = 75\n"
+	const params = smallParams + "steps = 75\n"
 	runner := c.submitForTest(withTemplate("boxed", gangFile("boxed", preemptible(2), params+"step_ms = 200"+slowFirstAttempt(55))))
 	c.awaitFirstStep(runner)
-	containers := c.confinedContainers(3)
+	containers := c.requireConfinedContainers(3)
 	if out, _ := c.tryRun("gangd", "model", "remove", "-all", "image:"+image); !strings.Contains(out, "in use") {
 		t.Errorf("removal of an image in use printed %s, want a refusal", out)
 	}
 
-	c.awaitState(c.submitForTest(gangFile("urgent", shape(8, 8, `tier = "interactive"`), small+"steps = 2")), waitTimeout, gang.Succeeded)
+	c.awaitState(c.submitForTest(gangFile("urgent", shape(8, 8, `tier = "interactive"`), smallParams+"steps = 2")), waitTimeout, gang.Succeeded)
 	undisturbed := c.awaitState(c.submitForTest(withTemplate("boxed", gangFile("reference", shape(2, 2), params))), waitTimeout, gang.Succeeded)
 	for _, id := range []gang.ID{script, runner} {
 		if s := c.awaitState(id, 2*waitTimeout, gang.Succeeded); s.Attempt != 2 || s.Attempts[0].SavedStep == 0 {
@@ -156,7 +156,7 @@ func containerImages(t *testing.T, c *testCluster) {
 	c.awaitIdle(waitTimeout)
 	c.run("gangd", "model", "remove", "-all", "image:"+image)
 	c.run("gangd", "model", "remove", "-all", "script")
-	c.imageIsGone()
+	c.awaitImageRemoved()
 }
 
 func preemptible(gpus int) string {
@@ -193,7 +193,7 @@ func (c *testCluster) containerProcesses() []process {
 }
 
 // requireConfinedContainers checks that containers stay in their lanes' cgroups and networks, and returns their processes.
-func (c *testCluster) confinedContainers(atLeast int) []process {
+func (c *testCluster) requireConfinedContainers(atLeast int) []process {
 	inside := c.containerProcesses()
 	if len(inside) < atLeast {
 		c.t.Errorf("%d processes run in containers, want at least %d", len(inside), atLeast)
@@ -211,7 +211,7 @@ func (c *testCluster) confinedContainers(atLeast int) []process {
 	return inside
 }
 
-func (c *testCluster) imageIsGone() {
+func (c *testCluster) awaitImageRemoved() {
 	c.eventually(waitTimeout, "nothing is left of the image", func() string {
 		left, _ := filepath.Glob(filepath.Join(filepath.Dir(c.dir), "blob/weights/*/*"))
 		for _, p := range c.containerProcesses() {

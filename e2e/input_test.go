@@ -17,10 +17,10 @@ import (
 )
 
 var inputScenarios = []scenario{
-	{"invalid HCL is reported with its position, and changes nothing", (*testCluster).rejectsInvalidHCL},
-	{"an impossible gang is refused with the same message by the CLI and by HTTP", (*testCluster).refusesImpossibleGangs},
-	{"an invalid template is refused with advice", (*testCluster).refusesInvalidTemplate},
-	{"a template change does not affect running gangs", (*testCluster).changedTemplate},
+	{"invalid HCL is reported with its position, and changes nothing", (*testCluster).testRejectsInvalidHCL},
+	{"an impossible gang is refused with the same message by the CLI and by HTTP", (*testCluster).testRefusesImpossibleGangs},
+	{"an invalid template is refused with advice", (*testCluster).testRefusesInvalidTemplate},
+	{"a template change does not affect running gangs", (*testCluster).testChangedTemplate},
 }
 
 // httpResult is the outcome of an HTTP request.
@@ -32,7 +32,7 @@ type httpResult struct {
 
 // post sends HCL, as curl would.
 func (c *testCluster) post(path, hcl string) httpResult {
-	resp, err := c.client.Post(c.gangd+path, "application/hcl", strings.NewReader(hcl))
+	resp, err := c.client.Post(c.gangdURL+path, "application/hcl", strings.NewReader(hcl))
 	if err != nil {
 		return httpResult{err: err}
 	}
@@ -42,23 +42,23 @@ func (c *testCluster) post(path, hcl string) httpResult {
 }
 
 // acceptedID requires a successful submission of one gang, and returns its ID.
-func (c *testCluster) acceptedID(a httpResult) gang.ID {
+func (c *testCluster) acceptedID(response httpResult) gang.ID {
 	c.t.Helper()
-	must(c.t, a.err)
+	must(c.t, response.err)
 	var out client.Gangs
-	if err := json.Unmarshal(a.body, &out); err != nil || a.status != http.StatusCreated || len(out.Gangs) != 1 {
-		c.t.Fatalf("the submission returned %d, want 201 and one gang: %s", a.status, a.body)
+	if err := json.Unmarshal(response.body, &out); err != nil || response.status != http.StatusCreated || len(out.Gangs) != 1 {
+		c.t.Fatalf("the submission returned %d, want 201 and one gang: %s", response.status, response.body)
 	}
 	return gang.ID(out.Gangs[0].ID)
 }
 
 // errorOf returns the code and the message of an error response.
-func (c *testCluster) errorOf(a httpResult) (code, message string) {
+func (c *testCluster) errorOf(response httpResult) (code, message string) {
 	c.t.Helper()
-	must(c.t, a.err)
+	must(c.t, response.err)
 	var out client.ErrorBody
-	if err := json.Unmarshal(a.body, &out); err != nil {
-		c.t.Fatalf("HTTP %d: %s: %v", a.status, a.body, err)
+	if err := json.Unmarshal(response.body, &out); err != nil {
+		c.t.Fatalf("HTTP %d: %s: %v", response.status, response.body, err)
 	}
 	return out.Error.Code, out.Error.Message
 }
@@ -74,7 +74,7 @@ func (c *testCluster) requireExit(code int, command string, args ...string) stri
 	return out
 }
 
-func (c *testCluster) contains(out string, words ...string) {
+func (c *testCluster) requireContains(out string, words ...string) {
 	c.t.Helper()
 	for _, want := range words {
 		if !strings.Contains(out, want) {
@@ -84,7 +84,7 @@ func (c *testCluster) contains(out string, words ...string) {
 }
 
 // writeFile creates a file in the cluster's directory, and returns its path.
-func (c *testCluster) write(name, text string) string {
+func (c *testCluster) writeFile(name, text string) string {
 	c.t.Helper()
 	path := filepath.Join(c.dir, name)
 	must(c.t, os.WriteFile(path, []byte(text), 0o644))
@@ -99,7 +99,7 @@ func (c *testCluster) gangCount() int {
 	return all.Total
 }
 
-func (c *testCluster) rejectsInvalidHCL() {
+func (c *testCluster) testRejectsInvalidHCL() {
 	before := c.gangCount()
 	for _, bad := range []struct {
 		text  string
@@ -110,85 +110,85 @@ func (c *testCluster) rejectsInvalidHCL() {
 		{"gang \"sea\" {\n  template = \"ddim\"\n  gpus = 8\n  colour = \"red\"\n}\n", []string{":4: ", `  4 |   colour = "red"`, "colour"}},
 		{"gang \"sea\" {\n  template = \"ddim\"\n  gpus = 8\n", []string{":1: ", `  1 | gang "sea" {`, "Unclosed"}},
 	} {
-		file := c.write("unreadable.hcl", bad.text)
+		file := c.writeFile("unreadable.hcl", bad.text)
 		bad.words[0] = file + bad.words[0]
-		c.contains(c.requireExit(2, "gangd", "submit", file), bad.words...)
-		a := c.post("/v1/gangs", bad.text)
-		code, message := c.errorOf(a)
-		if a.status != http.StatusBadRequest || code != client.CodeUnreadable {
-			c.t.Errorf("got HTTP status %d and code %s, want 400 and CodeUnreadable", a.status, code)
+		c.requireContains(c.requireExit(2, "gangd", "submit", file), bad.words...)
+		response := c.post("/v1/gangs", bad.text)
+		code, message := c.errorOf(response)
+		if response.status != http.StatusBadRequest || code != client.CodeUnreadable {
+			c.t.Errorf("got HTTP status %d and code %s, want 400 and CodeUnreadable", response.status, code)
 		}
-		c.contains(message, strings.Replace(bad.words[0], file, "request", 1))
-		c.contains(message, bad.words[1:]...)
+		c.requireContains(message, strings.Replace(bad.words[0], file, "request", 1))
+		c.requireContains(message, bad.words[1:]...)
 	}
-	file := c.write("unreadable-agent.hcl", "http {\n  address = 4750\n}\n")
-	c.contains(c.requireExit(2, "gangd", "agent", "-config", file), file+":2: ", "  2 |   address = 4750", "^^^^")
+	file := c.writeFile("unreadable-agent.hcl", "http {\n  address = 4750\n}\n")
+	c.requireContains(c.requireExit(2, "gangd", "agent", "-config", file), file+":2: ", "  2 |   address = 4750", "^^^^")
 	if after := c.gangCount(); after != before {
 		c.t.Errorf("gangd has %d gangs, want %d as before", after, before)
 	}
 }
 
-func (c *testCluster) refusesImpossibleGangs() {
+func (c *testCluster) testRefusesImpossibleGangs() {
 	before := c.gangCount()
 	for _, bad := range []struct{ text, words string }{
-		{gangFile("large", shape(40, 8), brief), "gpus: 40 requested, but the cluster has 32 on 4 nodes"},
-		{gangFile("huge", shape(4096, 8), brief), "gpus: 4096 is not between 1 and 1024"},
-		{gangFile("odd", shape(12, 8), brief), "gpus_per_node = 8"},
-		{gangFile("tall", shape(16, 16), brief), "gpus_per_node: 16 requested, but the largest node has 8 GPUs"},
-		{gangFile("wide", shape(32, 8, inOneLeaf), brief), "gpus: 32 as 4 x 8 need 4 nodes with 8 GPUs each in one leaf, and no leaf has more than 2"},
-		{gangFile("level", shape(8, 8, "topology {\n require = \"rack\"\n}"), brief), `the cluster has no level "rack"`},
-		{gangFile("tier", shape(8, 8, `tier = "gold"`), brief), `tier: "gold" is not configured; valid tiers are interactive, production, background`},
-		{withTemplate("wan", gangFile("template", shape(8, 8), brief)), `Nomad has no job "wan": register it with ` + "`nomad job run`"},
+		{gangFile("large", shape(40, 8), briefParams), "gpus: 40 requested, but the cluster has 32 on 4 nodes"},
+		{gangFile("huge", shape(4096, 8), briefParams), "gpus: 4096 is not between 1 and 1024"},
+		{gangFile("odd", shape(12, 8), briefParams), "gpus_per_node = 8"},
+		{gangFile("tall", shape(16, 16), briefParams), "gpus_per_node: 16 requested, but the largest node has 8 GPUs"},
+		{gangFile("wide", shape(32, 8, inOneLeaf), briefParams), "gpus: 32 as 4 x 8 need 4 nodes with 8 GPUs each in one leaf, and no leaf has more than 2"},
+		{gangFile("level", shape(8, 8, "topology {\n require = \"rack\"\n}"), briefParams), `the cluster has no level "rack"`},
+		{gangFile("tier", shape(8, 8, `tier = "gold"`), briefParams), `tier: "gold" is not configured; valid tiers are interactive, production, background`},
+		{withTemplate("wan", gangFile("template", shape(8, 8), briefParams)), `Nomad has no job "wan": register it with ` + "`nomad job run`"},
 	} {
-		c.contains(c.requireExit(1, "gangd", "submit", "-detach", c.write("refused.hcl", bad.text)), bad.words)
-		a := c.post("/v1/gangs", bad.text)
-		code, message := c.errorOf(a)
-		if a.status != http.StatusUnprocessableEntity || code != client.CodeRefused {
-			c.t.Errorf("got HTTP status %d and code %s, want 422 and CodeRefused", a.status, code)
+		c.requireContains(c.requireExit(1, "gangd", "submit", "-detach", c.writeFile("refused.hcl", bad.text)), bad.words)
+		response := c.post("/v1/gangs", bad.text)
+		code, message := c.errorOf(response)
+		if response.status != http.StatusUnprocessableEntity || code != client.CodeRefused {
+			c.t.Errorf("got HTTP status %d and code %s, want 422 and CodeRefused", response.status, code)
 		}
-		c.contains(message, bad.words)
+		c.requireContains(message, bad.words)
 	}
 	// All gangs of a file are accepted, or none.
-	both := gangFile("good", shape(8, 8), brief) + gangFile("large", shape(40, 8), brief)
-	c.requireExit(1, "gangd", "submit", "-detach", c.write("both.hcl", both))
+	both := gangFile("good", shape(8, 8), briefParams) + gangFile("large", shape(40, 8), briefParams)
+	c.requireExit(1, "gangd", "submit", "-detach", c.writeFile("both.hcl", both))
 	if after := c.gangCount(); after != before {
 		c.t.Errorf("gangd has %d gangs, want %d as before", after, before)
 	}
 }
 
-func (c *testCluster) refusesInvalidTemplate() {
+func (c *testCluster) testRefusesInvalidTemplate() {
 	before := c.gangCount()
-	c.template("restarts", nil, "attempts = 0\n      mode     = \"fail\"", "attempts = 2\n      mode     = \"delay\"", `meta_required = ["gangd_lane"]`, "")
-	file := withTemplate("restarts", gangFile("restarts", shape(8, 8), brief))
+	c.registerVariant("restarts", nil, "attempts = 0\n      mode     = \"fail\"", "attempts = 2\n      mode     = \"delay\"", `meta_required = ["gangd_lane"]`, "")
+	file := withTemplate("restarts", gangFile("restarts", shape(8, 8), briefParams))
 	words := []string{
 		`job "restarts"`, `group "member" > restart: `, `set attempts = 0 and mode = "fail"`,
 		`meta_required lacks "gangd_lane": add it`,
 	}
-	c.contains(c.requireExit(1, "gangd", "submit", "-detach", c.write("restarts.hcl", file)), words...)
-	a := c.post("/v1/gangs", file)
-	_, message := c.errorOf(a)
-	if a.status != http.StatusUnprocessableEntity {
-		c.t.Errorf("got HTTP status %d, want 422", a.status)
+	c.requireContains(c.requireExit(1, "gangd", "submit", "-detach", c.writeFile("restarts.hcl", file)), words...)
+	response := c.post("/v1/gangs", file)
+	_, message := c.errorOf(response)
+	if response.status != http.StatusUnprocessableEntity {
+		c.t.Errorf("got HTTP status %d, want 422", response.status)
 	}
-	c.contains(message, words...)
+	c.requireContains(message, words...)
 	if after := c.gangCount(); after != before {
 		c.t.Errorf("gangd has %d gangs, want %d as before", after, before)
 	}
 }
 
-func (c *testCluster) changedTemplate() {
-	c.template("changing", []string{"-peer-timeout", "31s"})
+func (c *testCluster) testChangedTemplate() {
+	c.registerVariant("changing", []string{"-peer-timeout", "31s"})
 	file := func(name, params string) string {
 		return withTemplate("changing", gangFile(name, shape(8, 8), params))
 	}
-	old := c.submit(file("old", long))
+	old := c.submit(file("old", longParams))
 	before := c.awaitFirstStep(old)
 	ranks := c.ranks(before)
-	c.template("changing", []string{"-peer-timeout", "32s"})
-	changed := c.submit(file("new", long))
+	c.registerVariant("changing", []string{"-peer-timeout", "32s"})
+	changed := c.submit(file("new", longParams))
 	for id, flag := range map[gang.ID]string{old: "-peer-timeout 31s", changed: "-peer-timeout 32s"} {
 		for _, p := range c.ranks(c.awaitState(id, waitTimeout, gang.Running)) {
-			c.contains(p.cmdline, flag)
+			c.requireContains(p.cmdline, flag)
 		}
 	}
 	c.run("gangd", "cancel", string(changed))

@@ -116,7 +116,7 @@ func (i *installation) checkClassifier(banner string) {
 	i.run(i.withTokens("nomad", "job", "stop", "-detach", "-no-shutdown-delay", "gangd-moderation"))
 	waits.eventually(time.Minute, "the classifier has exited", func() string {
 		states := i.run(i.withTokens("nomad", "job", "allocs", "-t", "{{range .}}{{.ClientStatus}} {{end}}", "gangd-moderation"))
-		return missingUnless(strings.Contains(states, "complete") && !strings.Contains(states, "running"), "its allocations are %s", states)
+		return missingUnless(strings.Contains(states, "complete") && !strings.Contains(states, "running"), "the job's allocations are %s", states)
 	})
 	waits.eventually(time.Minute, "doctor reports the classifier", func() string {
 		if out, err := i.asUser("gangd", "doctor").CombinedOutput(); !strings.Contains(string(out), "gangd-moderation") {

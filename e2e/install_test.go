@@ -44,7 +44,7 @@ func TestCoreInstall(t *testing.T) {
 	i.run(i.asUser(strings.Fields(example[0])...))
 	i.checkVideo("sea.mp4")
 	command := regexp.MustCompile(`gangd run .*`).FindString(banner)
-	wantOutput(t, i.run(i.asUser(strings.Fields(command)...)), "\n0,1\n")
+	requireSubstrings(t, i.run(i.asUser(strings.Fields(command)...)), "\n0,1\n")
 	i.requestVideo("api.mp4")
 	i.checkVideo("api.mp4")
 	i.checkModeration()

@@ -107,7 +107,7 @@ func (r jobResult) addFiles(t testing.TB, dir string) {
 
 // testAgreesWithNomad is the differential test: plain Nomad defines the expected result of every job in the corpus.
 // Each gang runs in lanes in which another gang has just left files.
-func agreesWithNomad(t *testing.T, c *testCluster) {
+func testAgreesWithNomad(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	c.run("nomad", "job", "run", "-detach", "-var", `volumes=["data"]`, "jobspecs/jobspec/jobspec.nomad.hcl")
 	allowDataVolume(t, c)
@@ -134,7 +134,7 @@ func (c *testCluster) compareJob(j comparedJob, lanes *sync.Mutex) {
 		c.t.Fatalf("the job does not work as intended under Nomad: %q", want)
 	}
 	if j.refusal != "" {
-		c.refuses(c.submitArgs(j), j.refusal)
+		c.requireRefusal(c.submitArgs(j), j.refusal)
 		return
 	}
 	id := c.runInUsedLanes(j, lanes)
@@ -157,7 +157,7 @@ func (c *testCluster) jobArgs(j comparedJob, args ...string) []string {
 		args = append(args, "-meta", j.meta)
 	}
 	device := fmt.Sprintf(`device "nvidia/gpu" { count = %d }`, max(j.gpus, 1))
-	return append(args, c.write(rand.Text()+".nomad.hcl", j.hcl(device)))
+	return append(args, c.writeFile(rand.Text()+".nomad.hcl", j.hcl(device)))
 }
 
 // submitJob returns the ID that `gangd submit` prints after its notes.

@@ -57,7 +57,7 @@ job "habits" {
 }`
 
 // testDockerIdioms runs, for two tenants, common patterns of jobs that were written for Nomad's Docker driver.
-func dockerIdioms(t *testing.T, c *testCluster) {
+func testDockerIdioms(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	c.run("nomad", "job", "run", "-detach", "jobspecs/jobspec/jobspec.nomad.hcl")
 	shared, err := os.MkdirTemp("/tmp", "gangd-bind-")
@@ -77,7 +77,7 @@ func dockerIdioms(t *testing.T, c *testCluster) {
 	submit := func(as *testCluster, user, script string, volumes ...string) gang.ID {
 		as.env = append(as.env, "PATH="+c.bin+":"+os.Getenv("PATH"))
 		job := fmt.Sprintf(dockerJob, user, image, script, gang.Encode(append(volumes, "/tmp:/out")), origin.username, origin.password)
-		words := strings.Fields(as.run("gangd", "submit", "-detach", c.write("habits.nomad.hcl", job)))
+		words := strings.Fields(as.run("gangd", "submit", "-detach", c.writeFile("habits.nomad.hcl", job)))
 		return gang.ID(words[len(words)-1]) // the ID follows any notes
 	}
 
@@ -86,28 +86,28 @@ func dockerIdioms(t *testing.T, c *testCluster) {
 		setpriv --reuid app --regid app --clear-groups sh -ec 'mktemp; id -un >$GANGD_OUTPUT_DIR/writer'
 		echo waiting; until [ -e /done ]; do sleep 0.1; done`, "/tmp:/tmp/host", "/dev/shm:/dev/shm")
 	c.awaitFirstAttemptLog(root, "waiting")
-	wantOutput(t, c.readFile(shared, "result"), "weights")
-	wantOutput(t, first.run("gangd", "exec", string(root), "--", "sh", "-c", "echo $(id -un; cat /opt/hello; stat -c %U /opt/hello)"), "root installed app")
+	requireSubstrings(t, c.readFile(shared, "result"), "weights")
+	requireSubstrings(t, first.run("gangd", "exec", string(root), "--", "sh", "-c", "echo $(id -un; cat /opt/hello; stat -c %U /opt/hello)"), "root installed app")
 
 	app := submit(first, "", `echo "$(id -un) in $HOME reads $(cat result)"; [ ! -e /opt/hello ]`)
 	otherTenant := submit(second, "root", `for f in of-root result of-app; do [ -e $f ]; cat $f && exit 1; done; [ ! -e $NOMAD_TASK_DIR/../../.gangd ]`)
 	unknown := submit(first, "nosuch", "id")
 	closed := submit(first, "root", "id", shared+"/closed/dir:/x")
 	c.awaitState(app, waitTimeout, gang.Succeeded)
-	wantOutput(t, first.run("gangd", "logs", string(app)), "app in /home/app reads weights")
+	requireSubstrings(t, first.run("gangd", "logs", string(app)), "app in /home/app reads weights")
 	c.awaitState(otherTenant, waitTimeout, gang.Succeeded)
-	wantOutput(t, c.awaitState(unknown, waitTimeout, gang.Failed).Why, "nosuch")
-	wantOutput(t, c.awaitState(closed, waitTimeout, gang.Failed).Why, "closed/dir")
+	requireSubstrings(t, c.awaitState(unknown, waitTimeout, gang.Failed).Why, "nosuch")
+	requireSubstrings(t, c.awaitState(closed, waitTimeout, gang.Failed).Why, "closed/dir")
 
 	_, _ = first.tryRun("gangd", "exec", string(root), "--", "sh", "-c", ": >/done") // the gang may end first
 	c.awaitState(root, waitTimeout, gang.Succeeded)
 	output := t.TempDir()
 	first.run("gangd", "download", string(root), output)
-	wantOutput(t, c.readFile(output, "writer"), "app")
+	requireSubstrings(t, c.readFile(output, "writer"), "app")
 
 	c.awaitIdle(waitTimeout)
 	c.awaitState(submit(first, "root", "for dir in / /etc /tmp /dev/shm /local; do : >$dir/litter; done"), waitTimeout, gang.Succeeded)
-	c.succeedsInUsedLanes(submit(first, "", `[ $(id -un) = app ]; for dir in / /etc /tmp /dev/shm /local; do [ ! -e $dir/litter ]; done`))
+	c.requireSucceedsInUsedLanes(submit(first, "", `[ $(id -un) = app ]; for dir in / /etc /tmp /dev/shm /local; do [ ! -e $dir/litter ]; done`))
 	c.awaitIdle(waitTimeout)
 	for _, tenant := range []string{"docker-first", "docker-second"} {
 		c.run("gangd", "model", "remove", "-all", "tenant-image:"+tenant+":"+strings.TrimSuffix(image, ":1"))

@@ -36,8 +36,8 @@ func (c *testCluster) awaitMarked(mark string, n int) {
 }
 
 // testExecInLanes runs a tenant's commands beside the ranks of a gang on two nodes.
-func execInLanes(t *testing.T, c *testCluster) {
-	c.sleepingTemplate("exec")
+func testExecInLanes(t *testing.T, c *testCluster) {
+	c.registerSleepingTemplate("exec")
 	owner := c.tenant("debugger")
 	id := owner.submitToTemplate("exec", "stuck", "gpus = 2\ngpus_per_node = 1\nreuse = \"never\"")
 	reusable := owner.submitToTemplate("exec", "reusable", "gpus = 1")
@@ -57,14 +57,14 @@ func execInLanes(t *testing.T, c *testCluster) {
 	defer terminal.Close()
 	_, _ = terminal.WriteString("stty size; test -O $(tty) && echo owns-$((1+1)); exit\n")
 	screen, _ := io.ReadAll(terminal) // ends with EIO
-	wantOutput(t, string(screen), "31 97", "owns-2")
+	requireSubstrings(t, string(screen), "31 97", "owns-2")
 
-	c.tenant("bystander").refuses([]string{"exec", id, "--", "id"}, "no such gang")
-	owner.refuses([]string{"exec", id, "-member", "2", "--", "id"}, "from 0 to 1")
+	c.tenant("bystander").requireRefusal([]string{"exec", id, "--", "id"}, "no such gang")
+	owner.requireRefusal([]string{"exec", id, "-member", "2", "--", "id"}, "from 0 to 1")
 	c.awaitState(gang.ID(reusable), waitTimeout, gang.Running)
-	owner.refuses([]string{"exec", reusable, "--", "id"}, `reuse = "never"`)
-	owner.refuses([]string{"forward", reusable, "6006"}, `reuse = "never"`)
-	wantOutput(t, c.agentOutput(), `"tenant":"bystander"`,
+	owner.requireRefusal([]string{"exec", reusable, "--", "id"}, `reuse = "never"`)
+	owner.requireRefusal([]string{"forward", reusable, "6006"}, `reuse = "never"`)
+	requireSubstrings(t, c.agentOutput(), `"tenant":"bystander"`,
 		fmt.Sprintf(`"event":"started","gang":%q,"attempt":1,"member":1,"command":["sh","-c",`, id),
 		fmt.Sprintf(`"event":"ended","gang":%q,"attempt":1,"member":1,"exit_code":127`, id),
 		fmt.Sprintf(`"event":"denied","gang":%q,"member":0,"command":["id"],"error":"no such gang"`, id))
@@ -91,5 +91,5 @@ func execInLanes(t *testing.T, c *testCluster) {
 	c.awaitMarked(id, 0)
 	c.awaitState(gang.ID(id), waitTimeout, gang.Cancelled)
 	c.awaitState(gang.ID(reusable), waitTimeout, gang.Cancelled)
-	owner.refuses([]string{"exec", id, "--", "id"}, "requires a running gang")
+	owner.requireRefusal([]string{"exec", id, "--", "id"}, "requires a running gang")
 }

@@ -44,7 +44,7 @@ const falseLane = `job "false-lane" {
 type nomadUser struct{ *testCluster }
 
 func (u nomadUser) dispatch(gpus, params string) (job string) {
-	return strings.Fields(u.run("nomad", "job", "dispatch", "-detach", "-meta", "gpus="+gpus, "sweep", u.write("params.json", params)))[4]
+	return strings.Fields(u.run("nomad", "job", "dispatch", "-detach", "-meta", "gpus="+gpus, "sweep", u.writeFile("params.json", params)))[4]
 }
 
 // awaitAllocStatus waits until the status of one of a job's allocations contains all the texts, and returns the
@@ -79,7 +79,7 @@ func (u nomadUser) follow(allocation string) string {
 	return out.Name()
 }
 
-func handlesSubmitGangs(t *testing.T, c *testCluster) {
+func testHandlesSubmitGangs(t *testing.T, c *testCluster) {
 	c.run("nomad", "namespace", "apply", "gangs")
 	c.run("nomad", "acl", "policy", "apply", "gangs", "terraform/policies/tenant.nomad.policy.hcl")
 	token := strings.TrimSpace(c.run("nomad", "acl", "token", "create", "-policy", "gangs", "-t", "{{.SecretID}}"))
@@ -94,11 +94,11 @@ func handlesSubmitGangs(t *testing.T, c *testCluster) {
 		}
 	})
 
-	user.run("nomad", "job", "run", "-detach", c.write("false-lane.nomad.hcl", falseLane))
+	user.run("nomad", "job", "run", "-detach", c.writeFile("false-lane.nomad.hcl", falseLane))
 	user.awaitAllocStatus("false-lane", "Driver Failure", `lanes run only in the namespace "ml"`)
 	user.run("nomad", "job", "stop", "-purge", "-detach", "false-lane")
 
-	user.run("nomad", "job", "run", c.write("sweep.nomad.hcl", dispatchedGang))
+	user.run("nomad", "job", "run", c.writeFile("sweep.nomad.hcl", dispatchedGang))
 	longJob := user.dispatch("16", `{"steps": 1000, "step_ms": 300}`)
 	invalid := user.dispatch("many", "{}")
 	first, node := user.awaitAllocStatus(longJob, "is running on 16 GPUs")
@@ -109,8 +109,8 @@ func handlesSubmitGangs(t *testing.T, c *testCluster) {
 	c.run("nomad", "node", "drain", "-disable", node)
 
 	// At its default size, the example's video needs more CPU than a cluster gets beside the other tests.
-	example := strings.Replace(c.readFile(c.root, "jobspecs/ddim/sea.nomad.hcl"), "params = {\n", "params = {\n"+small, 1)
-	user.run("nomad", "job", "run", "-detach", c.write("sea.nomad.hcl", example))
+	example := strings.Replace(c.readFile(c.root, "jobspecs/ddim/sea.nomad.hcl"), "params = {\n", "params = {\n"+smallParams, 1)
+	user.run("nomad", "job", "run", "-detach", c.writeFile("sea.nomad.hcl", example))
 	sea, _ := user.awaitAllocStatus("sea", "at position")
 	followed := user.follow(sea)
 	user.run("nomad", "job", "stop", "-detach", longJob)

@@ -58,7 +58,7 @@ if "--block" in sys.argv:
         time.sleep(0.05)
 `
 
-func headWithWorkers(t *testing.T, c *testCluster) {
+func testHeadWithWorkers(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	c.run("nomad", "job", "run", "-detach", "-var", "program="+torchPython(t), "jobspecs/jobspec/jobspec.nomad.hcl")
 	page, err := os.ReadFile("../docs/guides/gangs.md")
@@ -66,13 +66,13 @@ func headWithWorkers(t *testing.T, c *testCluster) {
 	if len(blocks) != 1 {
 		t.Fatalf("the manual has %d recipes for Ray: %v", len(blocks), err)
 	}
-	c.write("ray", fakeRay)
+	c.writeFile("ray", fakeRay)
 	imitation := torchPython(t) + " $GANGD_FILES_DIR/ray "
 	script := strings.NewReplacer("ray start ", imitation, "python ", imitation).Replace(blocks[0].text)
 	user := c.tenant("ray-user")
 	output := filepath.Join(t.TempDir(), "output")
 	user.env = append(user.env, "PATH="+c.bin+":"+os.Getenv("PATH"))
-	user.run("gangd", "submit", c.write("head.nomad.hcl", fmt.Sprintf(headJob, script)))
+	user.run("gangd", "submit", c.writeFile("head.nomad.hcl", fmt.Sprintf(headJob, script)))
 	user.run("gangd", "download", "head", output)
 	var gpus []string
 	for member := range 3 {

@@ -80,11 +80,11 @@ echo "args=$* dir=$PWD home=$HOME path=$PATH env=$A,$B secret=${#S} file=$(cat "
 `
 
 // testGangImages runs a tenant's private image as that tenant.
-func gangImages(t *testing.T, c *testCluster) {
+func testGangImages(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	job, err := os.ReadFile(filepath.Join(c.root, "jobspecs/custom/custom.nomad.hcl"))
 	must(t, err)
-	c.run("nomad", "job", "run", c.write("own-image.nomad.hcl", strings.NewReplacer(
+	c.run("nomad", "job", "run", c.writeFile("own-image.nomad.hcl", strings.NewReplacer(
 		`job "custom"`, `job "own-image"`, `allow_overrides = [`, "checkpoint_signal = \"SIGUSR1\"\nallow_overrides = [\"image\", ", "14336", "0").Replace(string(job))))
 	t.Cleanup(func() { c.run("nomad", "job", "stop", "-purge", "-detach", "own-image") })
 
@@ -93,7 +93,7 @@ func gangImages(t *testing.T, c *testCluster) {
 		Entrypoint: []string{"sh", "-c", ownImageScript, "entrypoint"}, Cmd: []string{"from", "cmd"}, WorkingDir: "/workspace",
 		Env: []string{"A=$image", "B=image", "NVIDIA_VISIBLE_DEVICES=all"},
 	}, imageLayer(t, "sh", "cat", "mkdir", "touch", "sleep"))
-	c.write("note", "uploaded")
+	c.writeFile("note", "uploaded")
 	attributes := fmt.Sprintf(`
 		template      = "own-image"
 		gpus          = 1
@@ -110,14 +110,14 @@ func gangImages(t *testing.T, c *testCluster) {
 	if strings.Contains(c.run("consul", "kv", "get", "-recurse", "gangd/"), origin.password) {
 		t.Error("the password is stored")
 	}
-	if out, err := c.runWithToken(other.name, "submit", c.write("other.hcl", "gang \"other\" {"+attributes+"}")); err == nil || !strings.Contains(out+err.Error(), "set image_auth") {
+	if out, err := c.runWithToken(other.name, "submit", c.writeFile("other.hcl", "gang \"other\" {"+attributes+"}")); err == nil || !strings.Contains(out+err.Error(), "set image_auth") {
 		t.Errorf("another tenant's submission: got %s, %v; want a refusal that asks for image_auth", out, err)
 	}
 	if own, foreign := owner.run("model", "list"), other.run("model", "list"); !strings.Contains(own, "team/app") || strings.Contains(foreign, "team/app") {
 		t.Errorf("want the image listed only for its owner; the owner lists:\n%s\nanother tenant lists:\n%s", own, foreign)
 	}
 	c.awaitState(gang.ID(id), 2*waitTimeout, gang.Succeeded)
-	wantOutput(t, owner.run("logs", id), "args=from cmd dir=/workspace home=/root path=/bin env=$image,gang secret=5 file=uploaded gpu=GPU")
+	requireSubstrings(t, owner.run("logs", id), "args=from cmd dir=/workspace home=/root path=/bin env=$image,gang secret=5 file=uploaded gpu=GPU")
 	c.awaitIdle(waitTimeout)
 	c.run("gangd", "model", "remove", "-all", "tenant-image:image-owner:"+strings.TrimSuffix(image, ":1"))
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // testLaunchersMatchNomad runs each multi-GPU launcher under plain Nomad and as a gang, and requires the same workers.
-func launchersMatchNomad(t *testing.T, c *testCluster) {
+func testLaunchersMatchNomad(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	user := c.tenant("launchers")
 	c.awaitWritableStore()

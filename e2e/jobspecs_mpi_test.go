@@ -31,7 +31,7 @@ files=$(realpath -s $programs $(ldd $programs allreduce | grep -o '[[:space:]]/[
 tar ch --hard-dereference $files $(realpath -qse "$0"/../share/{openmpi,pmix,prte})`
 
 // testMPIAcrossLanes runs the example in jobspecs/mpi as a tenant, on the host and as root in an image.
-func mpiRunsAcrossLanes(t *testing.T, c *testCluster) {
+func testMPIAcrossLanes(t *testing.T, c *testCluster) {
 	bin := mpiDir(t)
 	dir := t.TempDir()
 	must(t, os.CopyFS(dir, os.DirFS(filepath.Join(c.root, "jobspecs/mpi"))))
@@ -42,7 +42,7 @@ func mpiRunsAcrossLanes(t *testing.T, c *testCluster) {
 		t.Fatalf("mpicc: %v\n%s", err, out)
 	}
 	template := strings.Replace(c.readFile(dir, "mpi.nomad.hcl"), `allow_overrides = [`, `allow_overrides = ["image", `, 1)
-	c.run("nomad", "job", "run", "-detach", "-var", "prefix="+filepath.Dir(bin), c.write("mpi.nomad.hcl", template))
+	c.run("nomad", "job", "run", "-detach", "-var", "prefix="+filepath.Dir(bin), c.writeFile("mpi.nomad.hcl", template))
 	defer c.run("nomad", "job", "stop", "-purge", "-detach", "mpi")
 
 	tenant := c.tenant("mpi-user")
@@ -50,9 +50,9 @@ func mpiRunsAcrossLanes(t *testing.T, c *testCluster) {
 	must(t, err)
 	submit := func(args string) gang.ID {
 		// Disable UCX and libfabric, which would open every network interface.
-		more := args + "\ninfra_retries = 0\n" + `env = { OMPI_MCA_pml = "ob1", OMPI_MCA_btl = "self,sm,tcp", OMPI_MCA_osc = "^ucx", OMPI_MCA_coll = "^ucc" }`
+		attributes := args + "\ninfra_retries = 0\n" + `env = { OMPI_MCA_pml = "ob1", OMPI_MCA_btl = "self,sm,tcp", OMPI_MCA_osc = "^ucx", OMPI_MCA_coll = "^ucc" }`
 		file := filepath.Join(dir, "test.gang.hcl")
-		must(t, os.WriteFile(file, []byte(strings.Replace(string(example), `["./allreduce"]`, more, 1)), 0o644))
+		must(t, os.WriteFile(file, []byte(strings.Replace(string(example), `["./allreduce"]`, attributes, 1)), 0o644))
 		words := strings.Fields(tenant.run("gangd", "submit", "-detach", file))
 		return gang.ID(words[len(words)-1]) // the ID follows any progress output
 	}
@@ -88,7 +88,7 @@ func mpiRunsAcrossLanes(t *testing.T, c *testCluster) {
 	// also runs allreduce, because mpirun may hang if workers exit before all have started.
 	id := submit(`["sh", "-c", "echo worker $OMPI_COMM_WORLD_RANK has local rank [$LOCAL_RANK]; exec ./allreduce"]`)
 	c.awaitState(id, waitTimeout, gang.Succeeded)
-	wantOutput(t, tenant.run("gangd", "logs", string(id)), "worker 1 has local rank []", "worker 3 has local rank []")
+	requireSubstrings(t, tenant.run("gangd", "logs", string(id)), "worker 1 has local rank []", "worker 3 has local rank []")
 
 	id = submit(`["sh", "-c", "setsid sleep 600 >/dev/null 2>&1 & echo up on $NODE_RANK of $(wc -l < $GANGD_HOSTFILE); exec sleep 600"]`)
 	c.awaitFirstAttemptLog(id, "up on 1 of 2")

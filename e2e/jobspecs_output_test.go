@@ -33,24 +33,24 @@ job "output" {
   }
 }`
 
-func cancelledJobKeepsItsOutput(t *testing.T, c *testCluster) {
+func testCancelledJobKeepsItsOutput(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	c.run("nomad", "job", "run", "-detach", "jobspecs/jobspec/jobspec.nomad.hcl")
 	user := c.tenant("output-user")
 	user.env = append(user.env, "PATH="+c.bin+":"+os.Getenv("PATH"))
-	words := strings.Fields(user.run("gangd", "submit", "-detach", c.write("output.nomad.hcl", outputJob)))
+	words := strings.Fields(user.run("gangd", "submit", "-detach", c.writeFile("output.nomad.hcl", outputJob)))
 	id := gang.ID(words[len(words)-1]) // the ID follows any notes
 	c.awaitFirstAttemptLog(id, "member 1 has written")
 	c.eventually(waitTimeout, "member 0 has succeeded", func() string {
-		return missingUnless(c.blobs(gang.ResultPrefix(id)+"partial") > 0, "the member has uploaded nothing")
+		return missingUnless(c.countBlobs(gang.ResultPrefix(id)+"partial") > 0, "the member has uploaded nothing")
 	})
 
 	user.run("gangd", "cancel", string(id))
 	dir := t.TempDir()
-	wantOutput(t, user.run("gangd", "download", "-partial", string(id), dir), "partial output", `skipped "etc-0"`, `skipped "etc-1"`)
-	wantOutput(t, c.readFile(dir, "model.pt"), "weights 0")
-	wantOutput(t, c.readFile(dir, "model.pt.member-1"), "weights 1")
-	wantOutput(t, user.run("gangd", "status", string(id)), "attempt 1 left partial output")
+	requireSubstrings(t, user.run("gangd", "download", "-partial", string(id), dir), "partial output", `skipped "etc-0"`, `skipped "etc-1"`)
+	requireSubstrings(t, c.readFile(dir, "model.pt"), "weights 0")
+	requireSubstrings(t, c.readFile(dir, "model.pt.member-1"), "weights 1")
+	requireSubstrings(t, user.run("gangd", "status", string(id)), "attempt 1 left partial output")
 	if s := c.status(id); s.Artifact != nil || s.Outputs != nil {
 		t.Errorf("the cancelled gang has a result: %+v", s.Outputs)
 	}

@@ -62,7 +62,7 @@ test "$start" != alloc # this job leaves partial output
 `
 
 // testProjectsRunAsTenant starts an uploaded project under each kind of driver.
-func projectsRunAsTenant(t *testing.T, c *testCluster) {
+func testProjectsRunAsTenant(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	c.run("nomad", "job", "run", "-detach", "-var", `volumes=["data"]`, "-var", "program="+torchPython(t), "jobspecs/jobspec/jobspec.nomad.hcl")
 	allowDataVolume(t, c)
@@ -82,7 +82,7 @@ func projectsRunAsTenant(t *testing.T, c *testCluster) {
 		{"exec", `work_dir = "${NOMAD_ALLOC_DIR}"`, "alloc", "mounted"},
 		{"docker", container, "gang-files", "uploaded"},
 	} {
-		words := strings.Fields(user.run("gangd", "submit", "-detach", c.write("project/job.nomad.hcl", fmt.Sprintf(projectJob, job.driver, job.config))))
+		words := strings.Fields(user.run("gangd", "submit", "-detach", c.writeFile("project/job.nomad.hcl", fmt.Sprintf(projectJob, job.driver, job.config))))
 		wants[words[len(words)-1]] = fmt.Sprintf("in %s: added.txt rendered 0 edited %s", job.start, job.data)
 	}
 	for id, want := range wants {
@@ -92,7 +92,7 @@ func projectsRunAsTenant(t *testing.T, c *testCluster) {
 			state = gang.Failed
 		}
 		c.awaitState(gang.ID(id), waitTimeout, state)
-		wantOutput(t, user.run("gangd", "logs", id), want)
+		requireSubstrings(t, user.run("gangd", "logs", id), want)
 		user.run("gangd", "download", "-partial", id, output)
 		var names []string
 		must(t, fs.WalkDir(os.DirFS(output), ".", func(name string, _ fs.DirEntry, err error) error {

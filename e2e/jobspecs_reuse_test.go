@@ -30,7 +30,7 @@ grep -rlsa 'hunter[2]' $roots /proc/[0-9]*/environ || true
 ipcs; cat /proc/[0-9]*/comm; umask; ls /proc/self/fd; env | cut -d= -f1 | sort
 `
 
-func (c *testCluster) succeedsInUsedLanes(id gang.ID) ganginfo.Status {
+func (c *testCluster) requireSucceedsInUsedLanes(id gang.ID) ganginfo.Status {
 	c.t.Helper()
 	s := c.awaitState(id, waitTimeout, gang.Succeeded)
 	if s.Attempt != 1 || s.Times.Dispatched != 0 {
@@ -40,13 +40,13 @@ func (c *testCluster) succeedsInUsedLanes(id gang.ID) ganginfo.Status {
 }
 
 // testReusedLanesAreClean compares what a gang finds in a used lane with what it finds in a new one.
-func reusedLanesAreClean(t *testing.T, c *testCluster) {
+func testReusedLanesAreClean(t *testing.T, c *testCluster) {
 	c.run("nomad", "job", "run", "-detach", "-var", "memory_per_gpu=0", "jobspecs/custom/custom.nomad.hcl")
 	c.limitNodes(1)
 	owner := c.tenant("sweeper")
-	submit := func(as *testCluster, script, more string) gang.ID {
-		file := fmt.Sprintf("gang \"job\" {\ntemplate = \"custom\"\ngpus = 1\ncommand = \"sh\"\nargs = [\"-ec\", %q]\n%s\n}", script, more)
-		return gang.ID(strings.TrimSpace(as.run("gangd", "submit", "-detach", c.write("job.hcl", file))))
+	submit := func(as *testCluster, script, attributes string) gang.ID {
+		file := fmt.Sprintf("gang \"job\" {\ntemplate = \"custom\"\ngpus = 1\ncommand = \"sh\"\nargs = [\"-ec\", %q]\n%s\n}", script, attributes)
+		return gang.ID(strings.TrimSpace(as.run("gangd", "submit", "-detach", c.writeFile("job.hcl", file))))
 	}
 	log := func(id gang.ID) string {
 		return strings.ReplaceAll(c.run("gangd", "logs", "-f", string(id)), string(id), "GANG")
@@ -54,7 +54,7 @@ func reusedLanesAreClean(t *testing.T, c *testCluster) {
 
 	first := submit(owner, surveyScript, "")
 	c.awaitState(first, waitTimeout, gang.Succeeded)
-	upload := filepath.Base(c.write("upload.txt", "hunter2"))
+	upload := filepath.Base(c.writeFile("upload.txt", "hunter2"))
 	dirty := submit(owner, litterScript+"echo littered; until [ -e /tmp/done ]; do sleep 0.1; done",
 		fmt.Sprintf("secret_env = { TOKEN = \"hunter2\" }\nenv = { EXEC_MARK = \"litter\" }\nfiles = [%q]", upload))
 	c.awaitFirstAttemptLog(dirty, "littered")
@@ -62,10 +62,10 @@ func reusedLanesAreClean(t *testing.T, c *testCluster) {
 	if err == nil || !strings.Contains(string(session), "hunter2") {
 		t.Errorf("the exec session did not end with its gang: %v: %s", err, session)
 	}
-	c.succeedsInUsedLanes(dirty)
+	c.requireSucceedsInUsedLanes(dirty)
 	c.awaitMarked("litter", 0)
 	second := submit(owner, surveyScript, "")
-	c.succeedsInUsedLanes(second)
+	c.requireSucceedsInUsedLanes(second)
 	if got, want := log(second), log(first); got != want || !strings.Contains(want, "/secrets d") {
 		t.Errorf("a reused lane shows:\n%s\na new one:\n%s", got, want)
 	}
@@ -76,7 +76,7 @@ func reusedLanesAreClean(t *testing.T, c *testCluster) {
 		if again > 0 {
 			named = gang.ID(strings.TrimSpace(owner.run("gangd", "rerun", "-detach", string(named))))
 		}
-		c.succeedsInUsedLanes(named)
+		c.requireSucceedsInUsedLanes(named)
 		ids = append(ids, regexp.MustCompile(`[-0-9a-f]{36}|dispatch-.*`).FindAllString(log(named), -1)...)
 	}
 	slices.Sort(ids)
@@ -85,12 +85,12 @@ func reusedLanesAreClean(t *testing.T, c *testCluster) {
 	}
 
 	for _, next := range []struct {
-		as   *testCluster
-		more string
+		as         *testCluster
+		attributes string
 	}{{c.tenant("other-sweeper"), ""}, {owner, `memory = "300MiB"`}, {owner, `reuse = "never"`}} {
 		c.awaitState(submit(owner, "true", ""), waitTimeout, gang.Succeeded)
-		if s := c.awaitState(submit(next.as, "true", next.more), waitTimeout, gang.Succeeded); s.Times.Dispatched == 0 || s.Attempt != 1 {
-			t.Errorf("a gang of %s with %q did not get a new lane in its first attempt", s.Tenant, next.more)
+		if s := c.awaitState(submit(next.as, "true", next.attributes), waitTimeout, gang.Succeeded); s.Times.Dispatched == 0 || s.Attempt != 1 {
+			t.Errorf("a gang of %s with %q did not get a new lane in its first attempt", s.Tenant, next.attributes)
 		}
 	}
 	c.awaitIdle(waitTimeout)

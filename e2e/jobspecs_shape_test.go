@@ -22,19 +22,19 @@ const shapedGang = `gang "shaped" {
 }`
 
 // testLaneOverrides runs a tenant's gang with its own resources, constraints, volumes and ports.
-func laneOverrides(t *testing.T, c *testCluster) {
+func testLaneOverrides(t *testing.T, c *testCluster) {
 	registerShapesTemplate(t, c)
 	tenant := c.tenant("shaper")
-	tenant.refuses([]string{"submit", "-detach", c.write("writes.hcl", strings.Replace(shapedGang, "true", "false", 1))}, "only for reading")
+	tenant.requireRefusal([]string{"submit", "-detach", c.writeFile("writes.hcl", strings.Replace(shapedGang, "true", "false", 1))}, "only for reading")
 	id := tenant.submit(shapedGang)
-	shows := func(as *testCluster, fact, program string, args ...string) {
+	awaitOutput := func(as *testCluster, fact, program string, args ...string) {
 		t.Helper()
 		c.eventually(waitTimeout, program+" shows "+fact, func() string {
 			out, _ := as.tryRun(program, args...)
 			return missingUnless(strings.Contains(out, fact), "the output is:\n%s", out)
 		})
 	}
-	shows(tenant, "the gang's constraint ${meta.shape} = round", "gangd", "status", string(id))
+	awaitOutput(tenant, "the gang's constraint ${meta.shape} = round", "gangd", "status", string(id))
 	node := c.nomadNode("client-0").ID
 	c.run("nomad", "node", "meta", "apply", "-node-id", node, "shape=round")
 	defer c.run("nomad", "node", "meta", "apply", "-node-id", node, "-unset", "shape")
@@ -44,9 +44,9 @@ func laneOverrides(t *testing.T, c *testCluster) {
 	if address == "" || !strings.HasSuffix(member.Ports["fixed"], ":6006") {
 		t.Fatalf("got ports %v, want a dynamic port and port 6006", member.Ports)
 	}
-	shows(tenant, address, "gangd", "status", string(id))
-	shows(tenant, "ranks=1 port="+address[strings.LastIndex(address, ":")+1:]+" mounted", "gangd", "logs", string(id))
-	shows(c, fmt.Sprintf("Gang %s attempt 1 started (member 0, rank 0) for tenant shaper in tier", id), "nomad", "alloc", "status", member.Allocation)
+	awaitOutput(tenant, address, "gangd", "status", string(id))
+	awaitOutput(tenant, "ranks=1 port="+address[strings.LastIndex(address, ":")+1:]+" mounted", "gangd", "logs", string(id))
+	awaitOutput(c, fmt.Sprintf("Gang %s attempt 1 started (member 0, rank 0) for tenant shaper in tier", id), "nomad", "alloc", "status", member.Allocation)
 	job, _, err := c.nomad.Jobs().Info(member.Job, nil)
 	must(t, err)
 	if r := job.TaskGroups[0].Tasks[0].Resources; *r.CPU != 150 || *r.MemoryMB != 300 {
@@ -60,7 +60,7 @@ func registerShapesTemplate(t *testing.T, c *testCluster) {
 	job, err := os.ReadFile("../jobspecs/custom/custom.nomad.hcl")
 	must(t, err)
 	config := "allow_volumes = [\"data\"]\n" + `allow_overrides = ["processes", "constraints", "volumes", "ports", `
-	c.run("nomad", "job", "run", c.write("shapes.nomad.hcl", strings.NewReplacer(`job "custom"`, `job "shapes"`, "allow_overrides = [", config).Replace(string(job))))
+	c.run("nomad", "job", "run", c.writeFile("shapes.nomad.hcl", strings.NewReplacer(`job "custom"`, `job "shapes"`, "allow_overrides = [", config).Replace(string(job))))
 	t.Cleanup(func() { c.run("nomad", "job", "stop", "-purge", "-detach", "shapes") })
 	allowDataVolume(t, c)
 }

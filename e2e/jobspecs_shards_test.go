@@ -39,12 +39,12 @@ job "shards" {
   }
 }`
 
-func shardsResumeTheirOwnState(t *testing.T, c *testCluster) {
+func testShardsResumeTheirOwnState(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	c.run("nomad", "job", "run", "-detach", "jobspecs/jobspec/jobspec.nomad.hcl")
 	user := c.tenant("shards-user")
 	user.env = append(user.env, "PATH="+c.bin+":"+os.Getenv("PATH"))
-	words := strings.Fields(user.run("gangd", "submit", "-detach", c.write("shards.nomad.hcl", shardsJob)))
+	words := strings.Fields(user.run("gangd", "submit", "-detach", c.writeFile("shards.nomad.hcl", shardsJob)))
 	id := words[len(words)-1] // the ID follows any notes
 	for _, shard := range []string{"0", "1", "2"} {
 		c.awaitFirstAttemptLog(gang.ID(id), "shard "+shard+" runs")
@@ -59,10 +59,10 @@ func shardsResumeTheirOwnState(t *testing.T, c *testCluster) {
 	for _, f := range files {
 		states += c.readFile(dir, f.Name())
 	}
-	wantOutput(t, states, "0", "1", "2")
+	requireSubstrings(t, states, "0", "1", "2")
 
 	user.run("gangd", "release", id)
 	c.awaitState(gang.ID(id), waitTimeout, gang.Succeeded)
-	wantOutput(t, user.run("gangd", "status", id), "gangd_checkpoint_layout", "per_rank")
+	requireSubstrings(t, user.run("gangd", "status", id), "gangd_checkpoint_layout", "per_rank")
 	c.awaitIdle(waitTimeout)
 }

@@ -17,21 +17,21 @@ func TestJobspecs(t *testing.T) {
 	if !inPrivateNetwork(t) { // Open MPI's daemons refuse the loopback interface
 		return
 	}
-	startJobspecsCluster(t).runParts(t, jobspecParts...)
+	startJobspecsCluster(t).runSubtests(t, jobspecSubtests...)
 }
 
 // TestImages runs tenants' own images from a registry that requires a password, on the production profile.
 func TestImages(t *testing.T) {
 	waitInQueue(t)
-	startJobspecsCluster(t).runParts(t,
-		part{name: "image", run: gangImages},
-		part{name: "run", run: runInAnImage},
-		part{name: "docker", run: dockerIdioms},
-		part{name: "credentials", run: grantedCredentials})
+	startJobspecsCluster(t).runSubtests(t,
+		subtest{name: "image", run: testGangImages},
+		subtest{name: "run", run: testRunInImage},
+		subtest{name: "docker", run: testDockerIdioms},
+		subtest{name: "credentials", run: testGrantedCredentials})
 }
 
 func startJobspecsCluster(t *testing.T) *testCluster {
-	c := start(t, options{base: *jobspecsPort, clients: 2, env: []string{"PATH=" + os.Getenv("PATH"), "NODE_SETTING=inherited"}, vars: map[string]string{
+	c := startCluster(t, clusterOptions{basePort: *jobspecsPort, clients: 2, env: []string{"PATH=" + os.Getenv("PATH"), "NODE_SETTING=inherited"}, vars: map[string]string{
 		"production": "true", "log_level": "INFO", "heartbeat_grace": "20s", "protected": "1s", "lane_idle": "1h",
 		"client_config": withSmallChroot(t, imageVolume(t, 2)), "tenant_images": "true",
 	}})
@@ -39,17 +39,17 @@ func startJobspecsCluster(t *testing.T) *testCluster {
 	return c
 }
 
-var jobspecParts = []part{
-	{"translation", 0, translatedJobspecs},
-	{"differential", 0, agreesWithNomad},
-	{name: "launchers", run: launchersMatchNomad},
-	{name: "reuse", run: reusedLanesAreClean},
-	{name: "exec", run: execInLanes},
-	{name: "output", run: cancelledJobKeepsItsOutput},
-	{name: "shards", run: shardsResumeTheirOwnState},
-	{name: "project", run: projectsRunAsTenant},
-	{name: "mpi", run: mpiRunsAcrossLanes},
-	{name: "shape", run: laneOverrides},
-	{name: "head", run: headWithWorkers},
-	{name: "handles", run: handlesSubmitGangs},
+var jobspecSubtests = []subtest{
+	{name: "translation", run: testTranslatedJobspecs},
+	{name: "differential", run: testAgreesWithNomad},
+	{name: "launchers", run: testLaunchersMatchNomad},
+	{name: "reuse", run: testReusedLanesAreClean},
+	{name: "exec", run: testExecInLanes},
+	{name: "output", run: testCancelledJobKeepsItsOutput},
+	{name: "shards", run: testShardsResumeTheirOwnState},
+	{name: "project", run: testProjectsRunAsTenant},
+	{name: "mpi", run: testMPIAcrossLanes},
+	{name: "shape", run: testLaneOverrides},
+	{name: "head", run: testHeadWithWorkers},
+	{name: "handles", run: testHandlesSubmitGangs},
 }

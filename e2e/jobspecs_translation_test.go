@@ -68,7 +68,7 @@ job "Container_Job" {
 }`
 
 // testTranslatedJobspecs runs a PyTorch job and a Docker job, each of which needs the whole cluster.
-func translatedJobspecs(t *testing.T, c *testCluster) {
+func testTranslatedJobspecs(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	c.run("nomad", "job", "run", "-detach", "-var", `volumes=["data"]`, "-var", "program="+torchPython(t), "jobspecs/jobspec/jobspec.nomad.hcl")
 	allowDataVolume(t, c)
@@ -81,17 +81,17 @@ func translatedJobspecs(t *testing.T, c *testCluster) {
 		return gang.ID(words[len(words)-1]) // the ID follows any notes
 	}
 
-	user.refuses([]string{"submit", c.write("wrong.nomad.hcl", fmt.Sprintf(containerJob, image, origin.username, "wrong"))}, `task "main" > config`)
-	container := submit(c.write("container.nomad.hcl", fmt.Sprintf(containerJob, image, origin.username, origin.password)))
+	user.requireRefusal([]string{"submit", c.writeFile("wrong.nomad.hcl", fmt.Sprintf(containerJob, image, origin.username, "wrong"))}, `task "main" > config`)
+	container := submit(c.writeFile("container.nomad.hcl", fmt.Sprintf(containerJob, image, origin.username, origin.password)))
 	c.awaitFirstAttemptLog(container, "member 0 is ready")
 	c.awaitFirstAttemptLog(container, "member 1 is ready")
-	wantOutput(t, user.run("gangd", "exec", string(container), "-member", "1", "--", "sh", "-c", `[ -f /opt/run.sh ] && echo "in $NOMAD_ALLOC_NAME"`), "in Container_Job.workers[1]")
+	requireSubstrings(t, user.run("gangd", "exec", string(container), "-member", "1", "--", "sh", "-c", `[ -f /opt/run.sh ] && echo "in $NOMAD_ALLOC_NAME"`), "in Container_Job.workers[1]")
 
 	// A job of the same tier waits, and one of a higher tier preempts.
 	training := []string{"-var", "python=" + torchPython(t), "-var", "gpus_per_node=8", "-var", "steps=150", "jobspecs/jobspec/train.nomad.hcl"}
-	wantOutput(t, user.run("gangd", append([]string{"plan"}, training...)...), "Would preempt", string(container))
+	requireSubstrings(t, user.run("gangd", append([]string{"plan"}, training...)...), "Would preempt", string(container))
 	waiting := submit(append([]string{"-meta", "gangd_tier=background", "-meta", "gangd_checkpoint_every=2s"}, training...)...)
-	neverHalfEach := func() {
+	requireOneGangHoldsGPUs := func() {
 		held := make(map[string]int)
 		for _, n := range c.nodes() {
 			for _, gpu := range n.GPUs {
@@ -103,33 +103,33 @@ func translatedJobspecs(t *testing.T, c *testCluster) {
 			t.Fatalf("the gangs share the cluster: %v", held)
 		}
 	}
-	neverHalfEach()
+	requireOneGangHoldsGPUs()
 	if c.status(waiting).State != gang.Queued {
 		t.Errorf("%s does not wait for %s", waiting, container)
 	}
 	user.run("gangd", "update", "-tier", "production", string(waiting))
 	c.eventually(3*waitTimeout, "the training job has saved", func() string {
-		neverHalfEach()
+		requireOneGangHoldsGPUs()
 		s := c.status(waiting)
 		if s.State.Terminal() {
 			t.Fatalf("%s is %s: %s", waiting, s.State, s.Why)
 		}
-		return missingUnless(hasCheckpoint(s), "it is %s", s.State)
+		return missingUnless(hasCheckpoint(s), "the gang is %s", s.State)
 	})
-	c.awaitState(c.submitForTest(gangFile("urgent", shape(1, 1, `tier = "interactive"`, `reuse = "never"`), small+"steps = 2")), waitTimeout, gang.Succeeded)
+	c.awaitState(c.submitForTest(gangFile("urgent", shape(1, 1, `tier = "interactive"`, `reuse = "never"`), smallParams+"steps = 2")), waitTimeout, gang.Succeeded)
 
 	for _, id := range []gang.ID{waiting, container} {
 		if s := c.awaitState(id, 3*waitTimeout, gang.Succeeded); s.Attempt < 2 || len(s.EndedAttempt().Members) != 2 {
 			t.Errorf("the attempts of %s are %+v, want a resume on two nodes", id, s.Attempts)
 		}
 	}
-	wantOutput(t, user.run("gangd", "logs", string(container)),
+	requireSubstrings(t, user.run("gangd", "logs", string(container)),
 		"Container_Job.workers[0] resumed: index=0 hello client-", "Container_Job.workers[1] resumed: index=1 hello client-", " of 2")
 	preempted, result := t.TempDir(), t.TempDir()
 	user.run("gangd", "download", "-attempt", "1", string(container), preempted)
 	user.run("gangd", "download", string(container), result)
-	wantOutput(t, c.readFile(preempted, "note"), "attempt 1")
-	wantOutput(t, c.readFile(result, "note"), fmt.Sprint("attempt ", c.status(container).Attempt))
+	requireSubstrings(t, c.readFile(preempted, "note"), "attempt 1")
+	requireSubstrings(t, c.readFile(result, "note"), fmt.Sprint("attempt ", c.status(container).Attempt))
 	model := filepath.Join(t.TempDir(), "model")
 	user.run("gangd", "download", string(waiting), model)
 	if from := strings.TrimSpace(c.readFile(model, "resumed_from.txt")); slices.Contains([]string{"", "0"}, from) {

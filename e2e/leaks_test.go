@@ -24,7 +24,7 @@ import (
 const poolSlack = 25
 
 // testRequestsLeakNothing calls every GET route of the agent's OpenAPI document, and abandons the streams.
-func requestsLeakNothing(t *testing.T, c *testCluster) {
+func testRequestsLeakNothing(t *testing.T, c *testCluster) {
 	var document struct{ Paths map[string]map[string]any }
 	must(t, c.get("/openapi.json", &document))
 	maps.DeleteFunc(document.Paths, func(_ string, methods map[string]any) bool { return methods["get"] == nil })
@@ -34,7 +34,7 @@ func requestsLeakNothing(t *testing.T, c *testCluster) {
 	owner := c.user("leaks")
 	objects := c.routeObjects(owner)
 	// Tenants get redacted views, which take another code path.
-	callers := []*http.Client{&c.client, {Transport: bearer(owner.token), Timeout: c.client.Timeout}}
+	callers := []*http.Client{&c.client, {Transport: bearerTransport(owner.token), Timeout: c.client.Timeout}}
 	// Make enough calls that one leak per call of either caller exceeds the slack.
 	callsPerRoute := len(callers) * scaled(poolSlack+5, 2*poolSlack)
 
@@ -98,7 +98,7 @@ func (c *testCluster) getAndDisconnect(caller *http.Client, path string) (status
 
 // readOrAbandon reads a whole response, or only the header of an event stream.
 func (c *testCluster) readOrAbandon(caller *http.Client, path string) int {
-	response, err := caller.Get(c.gangd + path)
+	response, err := caller.Get(c.gangdURL + path)
 	must(c.t, err)
 	defer response.Body.Close()
 	if response.Header.Get("Content-Type") != "text/event-stream" {
@@ -112,7 +112,7 @@ func (c *testCluster) readOrAbandon(caller *http.Client, path string) int {
 func (c *testCluster) abandonExec(caller *http.Client, path string) int {
 	ctx, cancel := context.WithTimeout(c.t.Context(), waitTimeout)
 	defer cancel()
-	conn, response, err := websocket.Dial(ctx, c.gangd+path, &websocket.DialOptions{HTTPClient: caller})
+	conn, response, err := websocket.Dial(ctx, c.gangdURL+path, &websocket.DialOptions{HTTPClient: caller})
 	if response == nil {
 		c.t.Fatal(err)
 	}
@@ -134,8 +134,8 @@ func (c *testCluster) routeObjects(owner user) *strings.Replacer {
 		return accepted.Gangs[0]
 	}
 	finishedVideo := owner.requestVideo("", "a red ball")
-	succeeded := submit(gangFile("succeeds", "gpus = 1\narray = \"0\"", paced(0)))
-	failed := submit(gangFile("fails", "gpus = 1", paced(0)+`fail = { class = "planned", message = "planned" }`))
+	succeeded := submit(gangFile("succeeds", "gpus = 1\narray = \"0\"", pacedParams(0)))
+	failed := submit(gangFile("fails", "gpus = 1", pacedParams(0)+`fail = { class = "planned", message = "planned" }`))
 
 	model := t.TempDir()
 	weights := []byte("weights")

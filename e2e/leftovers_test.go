@@ -21,10 +21,10 @@ import (
 // leftovers counts the resources that gangs leave on a cluster, by kind.
 type leftovers map[string]int
 
-func (t leftovers) String() string {
+func (l leftovers) String() string {
 	var out strings.Builder
-	for _, kind := range slices.Sorted(maps.Keys(t)) {
-		fmt.Fprintf(&out, "  %5d %s\n", t[kind], kind)
+	for _, kind := range slices.Sorted(maps.Keys(l)) {
+		fmt.Fprintf(&out, "  %5d %s\n", l[kind], kind)
 	}
 	return out.String()
 }
@@ -62,16 +62,16 @@ func (l *lanesSeen) countCgroups() (n int) {
 }
 
 // countLeftovers counts the resources that exist now.
-func (c *testCluster) leftovers(seen *lanesSeen) leftovers {
+func (c *testCluster) countLeftovers(seen *lanesSeen) leftovers {
 	c.t.Helper()
 	out := leftovers{"GPUs held": c.heldGPUs(), "runners": len(c.allRanks()), "keepers": len(c.keepers()), "lane directories": seen.scan(c)}
 	for i := range c.nodes() {
 		out["processes on nodes"] += len(c.processesOf(fmt.Sprint("client-", i)))
 	}
 	out["control groups"] = seen.countCgroups()
-	out["mounts"] = c.mounts()
+	out["mounts"] = c.countMounts()
 	out["lane jobs in Nomad"] = len(c.laneJobs())
-	out["lanes in Consul"] = len(c.records("lanes/"))
+	out["lanes in Consul"] = len(c.recordKeys("lanes/"))
 	var all struct{ Gangs []ganginfo.Status }
 	must(c.t, c.get("/v1/gangs?limit=10000", &all))
 	for _, g := range all.Gangs {
@@ -79,19 +79,19 @@ func (c *testCluster) leftovers(seen *lanesSeen) leftovers {
 			out["gangs that have not ended"]++
 		}
 	}
-	out["orphaned specifications"] = len(c.records("specs/")) - len(c.records("gangs/"))
-	out["checkpoint objects"] = c.blobs("checkpoints")
+	out["orphaned specifications"] = len(c.recordKeys("specs/")) - len(c.recordKeys("gangs/"))
+	out["checkpoint objects"] = c.countBlobs("checkpoints")
 	for _, g := range all.Gangs {
 		if _, isVideo := video.FromGangID(g.ID); g.State.Terminal() && !isVideo { // an ended gang keeps its checkpoints
-			out["checkpoint objects"] -= c.blobs("checkpoints/" + string(g.ID))
+			out["checkpoint objects"] -= c.countBlobs("checkpoints/" + string(g.ID))
 		}
 	}
-	out["half written objects"] = c.blobs(".partial")
+	out["half written objects"] = c.countBlobs(".partial")
 	return out
 }
 
 // recordKeys lists gangd's Consul keys below a prefix.
-func (c *testCluster) records(prefix string) []string {
+func (c *testCluster) recordKeys(prefix string) []string {
 	c.t.Helper()
 	keys, _, err := c.consul().KV().Keys("gangd/"+prefix, "", nil)
 	must(c.t, err)
@@ -110,9 +110,9 @@ func (c *testCluster) consul() *consulapi.Client {
 }
 
 // countBlobs counts the files below a folder of the blob store.
-func (c *testCluster) blobs(folder string) (n int) {
+func (c *testCluster) countBlobs(folder string) (n int) {
 	if strings.HasPrefix(c.blobURL, "s3:") {
-		return len(c.objects(folder))
+		return len(c.objectKeys(folder))
 	}
 	_ = filepath.WalkDir(filepath.Join(filepath.Dir(c.dir), "blob", folder), func(_ string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {
@@ -123,7 +123,7 @@ func (c *testCluster) blobs(folder string) (n int) {
 	return n
 }
 
-func (c *testCluster) mounts() (n int) {
+func (c *testCluster) countMounts() (n int) {
 	f, err := os.Open("/proc/self/mounts")
 	must(c.t, err)
 	defer f.Close()
@@ -142,7 +142,7 @@ func (c *testCluster) awaitNoLeftovers(before leftovers, seen *lanesSeen, within
 	defer func() { c.t.Logf("before\n%safter\n%s", before, after) }()
 	c.eventually(within, "no resource count exceeds its earlier value", func() string {
 		must(c.t, c.nomad.System().GarbageCollect()) // makes the clients remove ended allocations and their mounts
-		after = c.leftovers(seen)
+		after = c.countLeftovers(seen)
 		for kind, n := range after {
 			if n > before[kind] {
 				return fmt.Sprintf("%d %s, before there were %d", n, kind, before[kind])

@@ -18,13 +18,13 @@ import (
 )
 
 var lifecycleScenarios = []scenario{
-	{"a killed rank restarts the whole gang", (*testCluster).killedRank},
-	{"a non-retryable runner error fails the gang with the runner's message", (*testCluster).runnerError},
-	{"a cancelled gang leaves no process, and the next gang gets its GPUs", (*testCluster).cancelRunning},
-	{"a cancel works in every phase and twice, but not after the end", (*testCluster).cancelAnyTime},
-	{"stopping a lane's child job in Nomad requeues its gang", (*testCluster).stopChild},
-	{"stopping a lane's pinned parent in Nomad requeues its gang", (*testCluster).stopParent},
-	{"a node whose member is not ready in time is avoided", (*testCluster).avoidsStalledNode},
+	{"a killed rank restarts the whole gang", (*testCluster).testKilledRank},
+	{"a non-retryable runner error fails the gang with the runner's message", (*testCluster).testRunnerError},
+	{"a cancelled gang leaves no process, and the next gang gets its GPUs", (*testCluster).testCancelRunning},
+	{"a cancel works in every phase and twice, but not after the end", (*testCluster).testCancelInAnyPhase},
+	{"stopping a lane's child job in Nomad requeues its gang", (*testCluster).testStopChildJob},
+	{"stopping a lane's pinned parent in Nomad requeues its gang", (*testCluster).testStopParentJob},
+	{"a node whose member is not ready in time is avoided", (*testCluster).testAvoidsStalledNode},
 }
 
 func pidsOf(ps []process) []int {
@@ -69,12 +69,12 @@ func (c *testCluster) awaitAllocationsEnded(lanes []client.MemberStatus, within 
 func (c *testCluster) awaitSecondAttempt(first ganginfo.Status) ganginfo.Status {
 	c.t.Helper()
 	var s ganginfo.Status
-	c.eventually(waitTimeout, "it runs again", func() string {
+	c.eventually(waitTimeout, "the gang runs again", func() string {
 		s = c.status(first.ID)
 		if hasRun(s) && s.Attempt == 2 {
 			return ""
 		}
-		return fmt.Sprintf("it is %s (attempt %d): %s%s", s.State, s.Attempt, s.Why, s.Reason)
+		return fmt.Sprintf("the gang is %s (attempt %d): %s%s", s.State, s.Attempt, s.Why, s.Reason)
 	})
 	for i, m := range s.Lanes {
 		if m.Lane == first.Lanes[i].Lane || m.Allocation == first.Lanes[i].Allocation {
@@ -84,8 +84,8 @@ func (c *testCluster) awaitSecondAttempt(first ganginfo.Status) ganginfo.Status 
 	return s
 }
 
-func (c *testCluster) killedRank() {
-	id := c.submit(gangFile("killed", shape(16, 8), paced(300*time.Millisecond)+slowFirstAttempt(2)))
+func (c *testCluster) testKilledRank() {
+	id := c.submit(gangFile("killed", shape(16, 8), pacedParams(300*time.Millisecond)+slowFirstAttempt(2)))
 	first := c.awaitFirstStep(id)
 	ranks := c.ranks(first)
 	ranks[9].kill(c.t)
@@ -94,7 +94,7 @@ func (c *testCluster) killedRank() {
 	c.t.Logf("all ranks were gone %s after one was killed", time.Since(killed).Round(time.Millisecond))
 	c.awaitAllocationsEnded(first.Lanes, waitTimeout)
 	second := c.awaitSecondAttempt(first)
-	c.contains(c.run("gangd", "status", string(id)), "rank 9 on "+first.Lanes[1].NodeName, "killed by signal 9", "2 (1 of 3 retries used)")
+	c.requireContains(c.run("gangd", "status", string(id)), "rank 9 on "+first.Lanes[1].NodeName, "killed by signal 9", "2 (1 of 3 retries used)")
 	if slices.ContainsFunc(second.Members, func(m gang.Member) bool { return m.Node == first.Members[1].Node }) {
 		c.t.Errorf("the gang runs again on %v, although its rank failed on %s", second.Members, first.Members[1].Node)
 	}
@@ -106,7 +106,7 @@ func (c *testCluster) killedRank() {
 	if len(attempts) != 2 || attempts[0].Members[0].Allocation != first.Lanes[1].Allocation {
 		c.t.Fatalf("the recorded attempts are %+v, want two, and the killed rank's allocation %s listed first", attempts, first.Lanes[1].Allocation)
 	}
-	c.contains(c.run("gangd", "status", string(id)), attempts[0].Members[0].Allocation[:8])
+	c.requireContains(c.run("gangd", "status", string(id)), attempts[0].Members[0].Allocation[:8])
 	c.run("nomad", "alloc", "logs", "-stderr", attempts[0].Members[0].Allocation[:8])
 }
 
@@ -119,14 +119,14 @@ func (c *testCluster) awaitFirstStep(id gang.ID) ganginfo.Status {
 		if s.State == gang.Running && s.Progress != nil && s.Progress.Step > 0 {
 			return ""
 		}
-		return fmt.Sprintf("it is %s (attempt %d): %s%s", s.State, s.Attempt, s.Why, s.Reason)
+		return fmt.Sprintf("the gang is %s (attempt %d): %s%s", s.State, s.Attempt, s.Why, s.Reason)
 	})
 	return s
 }
 
-func (c *testCluster) runnerError() {
+func (c *testCluster) testRunnerError() {
 	fail := "fail = {\n rank = 3\n step = 2\n class = \"bad_prompt\"\n retryable = false\n message = \"no clip shows a sea without water\"\n}\n"
-	id := c.submit(gangFile("failing", shape(16, 8), brief+fail))
+	id := c.submit(gangFile("failing", shape(16, 8), briefParams+fail))
 	var s ganginfo.Status
 	c.eventually(waitTimeout, "the gang fails", func() string {
 		s = c.status(id)
@@ -139,43 +139,43 @@ func (c *testCluster) runnerError() {
 		c.t.Errorf("the gang failed in attempt %d with %d failures counted, want attempt 1 and none", s.Attempt, s.Failures)
 	}
 	const words = "rank 3: bad_prompt: no clip shows a sea without water"
-	c.contains(strings.Join(strings.Fields(c.run("gangd", "status", string(id))), " "), "State = failed", words)
-	c.contains(c.requireExit(1, "gangd", "cancel", string(id)), string(gang.Failed))
+	c.requireContains(strings.Join(strings.Fields(c.run("gangd", "status", string(id))), " "), "State = failed", words)
+	c.requireContains(c.requireExit(1, "gangd", "cancel", string(id)), string(gang.Failed))
 }
 
 // gpuReleaseTimeout is how long Nomad may take to count an ended allocation's GPUs as free.
 const gpuReleaseTimeout = 5 * time.Second
 
 // testCancelRunning cancels a running gang, and measures the time from the response until the last process is reaped.
-func (c *testCluster) cancelRunning() {
-	id := c.submit(gangFile("endless", shape(32, 8), for32Ranks(long)))
+func (c *testCluster) testCancelRunning() {
+	id := c.submit(gangFile("endless", shape(32, 8), for32Ranks(longParams)))
 	ranks := c.ranks(c.awaitFirstStep(id))
 	if len(ranks) != 32 {
 		c.t.Fatalf("%d ranks are running, want 32", len(ranks))
 	}
-	next := c.submit(gangFile("next", shape(32, 8), for32Ranks(brief)))
+	next := c.submit(gangFile("next", shape(32, 8), for32Ranks(briefParams)))
 	c.awaitState(next, time.Second, gang.Queued)
 	requested := time.Now()
-	a := c.post("/v1/gangs/"+string(id)+"/cancel", "")
-	ordered := time.Now()
-	must(c.t, a.err)
+	response := c.post("/v1/gangs/"+string(id)+"/cancel", "")
+	cancelledAt := time.Now()
+	must(c.t, response.err)
 	c.awaitReaped(ranks, cancelTimeout)
-	c.t.Logf("cancel returned %d after %s; all 32 ranks were gone %s after the response", a.status, ordered.Sub(requested).Round(time.Millisecond), time.Since(ordered).Round(time.Millisecond))
+	c.t.Logf("cancel returned %d after %s; all 32 ranks were gone %s after the response", response.status, cancelledAt.Sub(requested).Round(time.Millisecond), time.Since(cancelledAt).Round(time.Millisecond))
 	c.awaitState(id, waitTimeout, gang.Cancelled)
 	s := c.awaitState(next, waitTimeout, gang.Running, gang.Finishing, gang.Succeeded)
-	if waited := s.Times.Decided - ordered.UnixMilli(); s.Attempt != 1 || waited > gpuReleaseTimeout.Milliseconds() {
+	if waited := s.Times.Decided - cancelledAt.UnixMilli(); s.Attempt != 1 || waited > gpuReleaseTimeout.Milliseconds() {
 		c.t.Errorf("attempt %d of the next gang was decided %d ms after the cancel, want attempt 1 within gpuReleaseTimeout", s.Attempt, waited)
 	}
-	c.t.Logf("the next gang was decided %d ms, and started %d ms after the cancel", s.Times.Decided-ordered.UnixMilli(), s.Times.Started-ordered.UnixMilli())
+	c.t.Logf("the next gang was decided %d ms, and started %d ms after the cancel", s.Times.Decided-cancelledAt.UnixMilli(), s.Times.Started-cancelledAt.UnixMilli())
 	c.awaitState(next, waitTimeout, gang.Succeeded)
 }
 
-func (c *testCluster) cancelAnyTime() {
-	c.template("loading", []string{"-load", "30s"})
+func (c *testCluster) testCancelInAnyPhase() {
+	c.registerVariant("loading", []string{"-load", "30s"})
 	loading := func(name string) gang.ID {
-		return c.submit(withTemplate("loading", gangFile(name, shape(32, 8), for32Ranks(brief))))
+		return c.submit(withTemplate("loading", gangFile(name, shape(32, 8), for32Ranks(briefParams))))
 	}
-	neverStarted := func(id gang.ID) {
+	requireNeverStarted := func(id gang.ID) {
 		c.t.Helper()
 		if s := c.awaitState(id, waitTimeout, gang.Cancelled); s.Times.Started != 0 {
 			c.t.Errorf("%s was started despite the cancel: %+v", id, s.Times)
@@ -184,8 +184,8 @@ func (c *testCluster) cancelAnyTime() {
 
 	// Cancel before any keeper has started. None may start later.
 	early := loading("early")
-	c.contains(c.run("gangd", "cancel", string(early)), string(early)+" is ")
-	neverStarted(early)
+	c.requireContains(c.run("gangd", "cancel", string(early)), string(early)+" is ")
+	requireNeverStarted(early)
 	c.awaitIdle(waitTimeout)
 
 	// Cancel while the ranks load, with another gang queued behind.
@@ -198,35 +198,35 @@ func (c *testCluster) cancelAnyTime() {
 		}
 		return fmt.Sprintf("%d ranks have started", len(ranks))
 	})
-	waiting := c.submit(gangFile("waiting", shape(32, 8), for32Ranks(brief)))
-	c.contains(c.run("gangd", "cancel", string(waiting)), string(waiting)+" is cancelled")
+	waiting := c.submit(gangFile("waiting", shape(32, 8), for32Ranks(briefParams)))
+	c.requireContains(c.run("gangd", "cancel", string(waiting)), string(waiting)+" is cancelled")
 	if s := c.status(waiting); s.State != gang.Cancelled || s.Attempt != 0 {
 		c.t.Errorf("the queued gang is %s after attempt %d, want it cancelled without an attempt", s.State, s.Attempt)
 	}
 	cancel := "/v1/gangs/" + string(id) + "/cancel"
-	if a := c.post(cancel, ""); a.err != nil || a.status != http.StatusAccepted {
-		c.t.Errorf("cancel returned %d, want 202: %s, %v", a.status, a.body, a.err)
+	if response := c.post(cancel, ""); response.err != nil || response.status != http.StatusAccepted {
+		c.t.Errorf("cancel returned %d, want 202: %s, %v", response.status, response.body, response.err)
 	}
-	ordered := time.Now()
+	cancelledAt := time.Now()
 	c.awaitReaped(ranks, cancelTimeout)
-	c.t.Logf("cancel while loading: all 32 ranks were gone %s after the response", time.Since(ordered).Round(time.Millisecond))
+	c.t.Logf("cancel while loading: all 32 ranks were gone %s after the response", time.Since(cancelledAt).Round(time.Millisecond))
 
 	// Cancel a second time, and after the gang has ended.
-	if a := c.post(cancel, ""); a.err != nil || a.status != http.StatusOK {
-		c.t.Errorf("the second cancel returned %d, want 200: %s, %v", a.status, a.body, a.err)
+	if response := c.post(cancel, ""); response.err != nil || response.status != http.StatusOK {
+		c.t.Errorf("the second cancel returned %d, want 200: %s, %v", response.status, response.body, response.err)
 	}
-	neverStarted(id)
-	c.contains(c.run("gangd", "cancel", string(id)), string(id)+" is cancelled")
-	done := c.submit(gangFile("done", shape(1, 1), brief))
+	requireNeverStarted(id)
+	c.requireContains(c.run("gangd", "cancel", string(id)), string(id)+" is cancelled")
+	done := c.submit(gangFile("done", shape(1, 1), briefParams))
 	c.awaitState(done, waitTimeout, gang.Succeeded)
-	c.contains(c.requireExit(1, "gangd", "cancel", string(done)), string(done), string(gang.Succeeded))
-	a := c.post("/v1/gangs/"+string(done)+"/cancel", "")
-	if code, _ := c.errorOf(a); a.status != http.StatusConflict || code != client.CodeEnded {
-		c.t.Errorf("a cancel after the end returned %d, want 409: %s", a.status, a.body)
+	c.requireContains(c.requireExit(1, "gangd", "cancel", string(done)), string(done), string(gang.Succeeded))
+	response := c.post("/v1/gangs/"+string(done)+"/cancel", "")
+	if code, _ := c.errorOf(response); response.status != http.StatusConflict || code != client.CodeEnded {
+		c.t.Errorf("a cancel after the end returned %d, want 409: %s", response.status, response.body)
 	}
 }
 
-func (c *testCluster) stopChild() {
+func (c *testCluster) testStopChildJob() {
 	c.stopLane(func(m client.MemberStatus) string {
 		children, _, err := c.nomad.Jobs().PrefixList(m.Job + "/")
 		must(c.t, err)
@@ -237,13 +237,13 @@ func (c *testCluster) stopChild() {
 	})
 }
 
-func (c *testCluster) stopParent() {
+func (c *testCluster) testStopParentJob() {
 	c.stopLane(func(m client.MemberStatus) string { return m.Job })
 }
 
 // stopLane stops a Nomad job of member 1's lane, as an operator would.
 func (c *testCluster) stopLane(job func(client.MemberStatus) string) {
-	id := c.submit(gangFile("stopped", shape(16, 8), paced(300*time.Millisecond)+slowFirstAttempt(2)))
+	id := c.submit(gangFile("stopped", shape(16, 8), pacedParams(300*time.Millisecond)+slowFirstAttempt(2)))
 	first := c.awaitFirstStep(id)
 	ranks := c.ranks(first)
 	c.run("nomad", "job", "stop", "-detach", job(first.Lanes[1]))
@@ -254,17 +254,17 @@ func (c *testCluster) stopLane(job func(client.MemberStatus) string) {
 	if second.Failures != 0 || len(second.Avoid) != 0 {
 		c.t.Errorf("a stop by an operator counts as %d failures, and the nodes %v are avoided; want none of either", second.Failures, second.Avoid)
 	}
-	c.contains(c.run("gangd", "status", string(id)), fmt.Sprintf("member 1 on %s was stopped through Nomad", first.Lanes[1].NodeName))
+	c.requireContains(c.run("gangd", "status", string(id)), fmt.Sprintf("member 1 on %s was stopped through Nomad", first.Lanes[1].NodeName))
 	c.awaitState(id, waitTimeout, gang.Succeeded)
 }
 
 // testAvoidsStalledNode makes the first rank to start hang before it is ready, and requires that the next attempt
 // avoids its node.
-func (c *testCluster) avoidsStalledNode() {
+func (c *testCluster) testAvoidsStalledNode() {
 	stalled := filepath.Join(c.dir, "stalled")
 	script := fmt.Sprintf("mkdir %s 2>&- && exec sleep 600; exec %s", stalled, filepath.Join(c.root, ".bin/gangd-ddim"))
-	c.template("stalling", []string{"-c", script}, `default     = "gangd-ddim"`, `default     = "sh"`)
-	id := c.submit(withTemplate("stalling", gangFile("stalling", shape(16, 8), brief)))
+	c.registerVariant("stalling", []string{"-c", script}, `default     = "gangd-ddim"`, `default     = "sh"`)
+	id := c.submit(withTemplate("stalling", gangFile("stalling", shape(16, 8), briefParams)))
 	var bad process
 	var first ganginfo.Status
 	c.eventually(readyTimeout, "a rank stalls", func() string {
@@ -292,7 +292,7 @@ func (c *testCluster) avoidsStalledNode() {
 	}
 	out := c.run("gangd", "status", string(id))
 	out = strings.Join(strings.Fields(out), " ") // column widths vary with their content
-	c.contains(out, fmt.Sprintf("not all members were ready within %s: member %d on %s", readyTimeout, late.Member, late.NodeName), "= "+late.NodeName)
+	c.requireContains(out, fmt.Sprintf("not all members were ready within %s: member %d on %s", readyTimeout, late.Member, late.NodeName), "= "+late.NodeName)
 	if strings.Contains(out, fmt.Sprintf("member %d on", 1-late.Member)) {
 		c.t.Errorf("a member that was ready is blamed too:\n%s", out)
 	}

@@ -30,33 +30,33 @@ const (
 // must deliver the result of an undisturbed run.
 func TestLocalSaves(t *testing.T) {
 	waitInQueue(t)
-	c := start(t, options{base: localSavesPort, clients: 3, agents: 3, vars: map[string]string{
+	c := startCluster(t, clusterOptions{basePort: localSavesPort, clients: 3, agents: 3, vars: map[string]string{
 		"nodes_per_leaf": "3", "protected": "1s", "lane_idle": "5m",
 	}})
 	throttleDirectory(t, strings.TrimPrefix(c.blobURL, "file://"), localSavesRate)
-	c.shellTemplate("urgent", "exec sleep 3600", "")
-	x := &saveFaults{testCluster: c, nodes: &trainingNodes{active: []string{"client-0", "client-1"}, spare: "client-2"}}
-	c.setEligible([]string{x.nodes.spare}, false)
+	c.registerShellTemplate("urgent", "exec sleep 3600", "")
+	f := &saveFaults{testCluster: c, nodes: &trainingNodes{active: []string{"client-0", "client-1"}, spare: "client-2"}}
+	c.setEligible([]string{f.nodes.spare}, false)
 
 	undisturbed := c.startSaver("undisturbed", "per_rank", "")
 	undisturbed.hurry()
-	want := trainingCase{testCluster: c}.output(undisturbed.id)
-	x.home = c.startSaver("home", "per_rank", "")
-	x.sharded = c.startSaver("sharded", "merged", "--sharded")
-	x.awaitSettled()
+	want := trainingCase{testCluster: c}.awaitOutput(undisturbed.id)
+	f.perRank = c.startSaver("home", "per_rank", "")
+	f.sharded = c.startSaver("sharded", "merged", "--sharded")
+	f.awaitSettled()
 
 	random := rand.New(rand.NewPCG(soak.Seed(t), 0))
 	for _, round := range saveFaultRounds {
 		// Draw outside the subtest, so that the values do not depend on which rounds are selected.
 		moment := random.Float64()
 		member := random.IntN(2)
-		if !t.Run(round.name, func(t *testing.T) { x.with(t).runRound(round, moment, member) }) {
+		if !t.Run(round.name, func(t *testing.T) { f.with(t).runRound(round, moment, member) }) {
 			return
 		}
 	}
-	for _, g := range x.savers() {
+	for _, g := range f.savers() {
 		g.hurry()
-		got := trainingCase{testCluster: c}.output(g.id)
+		got := trainingCase{testCluster: c}.awaitOutput(g.id)
 		for _, name := range []string{"result-0", "result-1"} {
 			if got(name) != want(name) {
 				t.Errorf("%s of %s is %s, want %s as in the undisturbed run", name, g.id, got(name), want(name))
@@ -69,9 +69,9 @@ func TestLocalSaves(t *testing.T) {
 type saveFaultRound struct {
 	name string
 	// await waits for a phase of the preemption, and then until the given fraction of it has passed.
-	await func(x *saveFaults, moment float64)
+	await func(f *saveFaults, moment float64)
 	// inject injects the fault into one of the gangs' nodes. It must end the preemptor.
-	inject func(x *saveFaults, node string)
+	inject func(f *saveFaults, node string)
 	// mayLoseSave permits the gangs to resume from their previous checkpoints.
 	mayLoseSave bool
 }
@@ -100,7 +100,7 @@ type saver struct {
 
 func (c *testCluster) startSaver(name, layout, options string) saver {
 	trainer := newFakeTrainer(c.t, filepath.Dir(c.dir))
-	c.shellTemplate(name, "exec "+trainer.command(localSavesOptions+" "+options), "")
+	c.registerShellTemplate(name, "exec "+trainer.command(localSavesOptions+" "+options), "")
 	attributes := fmt.Sprintf("lost_after = \"10s\"\ninfra_retries = 20\ncheckpoint {\nevery = \"1h\"\nlayout = %q\n}", layout)
 	return saver{trainer, c.submitTraining(name, 2, "background", attributes)}
 }
@@ -116,92 +116,92 @@ type saveFaults struct {
 	*testCluster
 	nodes *trainingNodes
 	// perRank needs only the local files on each node to resume, and sharded needs the files of both nodes.
-	home, sharded saver
+	perRank, sharded saver
 	// preemptor is the gang that last preempted them.
 	preemptor gang.ID
 	// attempts holds each gang's attempt number before this round's preemption.
 	attempts map[gang.ID]int
 }
 
-func (x saveFaults) with(t *testing.T) *saveFaults {
-	x.testCluster = x.testCluster.with(t)
-	x.home.t = t
-	x.sharded.t = t
-	return &x
+func (f saveFaults) with(t *testing.T) *saveFaults {
+	f.testCluster = f.testCluster.with(t)
+	f.perRank.t = t
+	f.sharded.t = t
+	return &f
 }
 
-func (x *saveFaults) savers() []saver { return []saver{x.home, x.sharded} }
+func (f *saveFaults) savers() []saver { return []saver{f.perRank, f.sharded} }
 
 // runRound preempts both gangs, injects the fault, and checks from which step they resume.
-func (x *saveFaults) runRound(round saveFaultRound, moment float64, member int) {
-	x.attempts = make(map[gang.ID]int)
+func (f *saveFaults) runRound(round saveFaultRound, moment float64, member int) {
+	f.attempts = make(map[gang.ID]int)
 	previous := make(map[gang.ID]int)
-	for _, g := range x.savers() {
-		x.attempts[g.id] = g.last("start").Attempt
+	for _, g := range f.savers() {
+		f.attempts[g.id] = g.last("start").Attempt
 		previous[g.id] = g.last("start").Step
 	}
-	x.submitPreemptor()
-	round.await(x, moment)
-	round.inject(x, x.nodes.active[member])
-	x.awaitSettled()
+	f.submitPreemptor()
+	round.await(f, moment)
+	round.inject(f, f.nodes.active[member])
+	f.awaitSettled()
 
-	for _, g := range x.savers() {
+	for _, g := range f.savers() {
 		resumed, saved := g.last("start").Step, g.last("saved").Step
-		x.t.Logf("moment %.2f: %s saved step %d, and attempt %d resumed from %d", moment, g.id, saved, g.last("start").Attempt, resumed)
+		f.t.Logf("moment %.2f: %s saved step %d, and attempt %d resumed from %d", moment, g.id, saved, g.last("start").Attempt, resumed)
 		if resumed < previous[g.id] || resumed != saved && !round.mayLoseSave {
-			x.t.Errorf("%s resumed from step %d; it saved step %d, and had a checkpoint of step %d", g.id, resumed, saved, previous[g.id])
+			f.t.Errorf("%s resumed from step %d; it saved step %d, and had a checkpoint of step %d", g.id, resumed, saved, previous[g.id])
 		}
 	}
 }
 
-func (x *saveFaults) submitPreemptor() {
-	x.preemptor = x.submitTraining("urgent", 16, "interactive", "")
+func (f *saveFaults) submitPreemptor() {
+	f.preemptor = f.submitTraining("urgent", 16, "interactive", "")
 }
 
 // endPreemptor cancels the preemptor once it runs. An earlier cancel would call off a preemption that is still in progress.
-func (x *saveFaults) endPreemptor() {
-	x.awaitState(x.preemptor, recoveryTimeout, gang.Running)
-	x.cancel(x.preemptor)
+func (f *saveFaults) endPreemptor() {
+	f.awaitState(f.preemptor, recoveryTimeout, gang.Running)
+	f.cancel(f.preemptor)
 }
 
 // awaitSettled waits until both gangs make progress in a new attempt, and have no upload pending.
-func (x *saveFaults) awaitSettled() {
-	for _, g := range x.savers() {
-		x.awaitResumed(g)
-		x.eventually(recoveryTimeout, fmt.Sprintf("the upload of %s ends", g.id), func() string {
-			return missingUnless(!x.isUploading(g.id), "the gang still has a local save")
+func (f *saveFaults) awaitSettled() {
+	for _, g := range f.savers() {
+		f.awaitResumed(g)
+		f.eventually(recoveryTimeout, fmt.Sprintf("the upload of %s ends", g.id), func() string {
+			return missingUnless(!f.isUploading(g.id), "the gang still has a local save")
 		})
-		x.awaitResumed(g)
+		f.awaitResumed(g)
 	}
 }
 
-func (x *saveFaults) awaitResumed(g saver) {
-	x.eventually(recoveryTimeout, fmt.Sprintf("%s resumes", g.id), func() string {
-		s := x.status(g.id)
+func (f *saveFaults) awaitResumed(g saver) {
+	f.eventually(recoveryTimeout, fmt.Sprintf("%s resumes", g.id), func() string {
+		s := f.status(g.id)
 		if mixtures := g.events("mixture"); len(mixtures) > 0 || s.State.Terminal() {
-			x.t.Fatalf("%s; restores that mixed saves: %+v", describe(s), mixtures)
+			f.t.Fatalf("%s; restores that mixed saves: %+v", describeGang(s), mixtures)
 		}
 		stepping := s.State == gang.Running && g.last("step").Attempt == s.Attempt
-		return missingUnless(stepping && s.Attempt > x.attempts[g.id], "%s", describe(s))
+		return missingUnless(stepping && s.Attempt > f.attempts[g.id], "%s", describeGang(s))
 	})
 }
 
-func (x *saveFaults) duringSave(moment float64) {
-	x.eventually(waitTimeout, "the signal arrives", func() string {
-		return missingUnless(x.home.last("saving").Attempt == x.attempts[x.home.id], "no save has begun")
+func (f *saveFaults) duringSave(moment float64) {
+	f.eventually(waitTimeout, "the signal arrives", func() string {
+		return missingUnless(f.perRank.last("saving").Attempt == f.attempts[f.perRank.id], "no save has begun")
 	})
 	time.Sleep(time.Duration(moment * float64(savingTime)))
 }
 
-func (x *saveFaults) atUploadStart(float64) {
-	for _, g := range x.savers() {
-		x.eventually(waitTimeout, fmt.Sprintf("%s has a local save", g.id), func() string {
-			return missingUnless(x.isUploading(g.id), "%s", describe(x.status(g.id)))
+func (f *saveFaults) atUploadStart(float64) {
+	for _, g := range f.savers() {
+		f.eventually(waitTimeout, fmt.Sprintf("%s has a local save", g.id), func() string {
+			return missingUnless(f.isUploading(g.id), "%s", describeGang(f.status(g.id)))
 		})
 	}
 }
 
-func (x *saveFaults) duringUpload(moment float64) {
-	x.atUploadStart(0)
+func (f *saveFaults) duringUpload(moment float64) {
+	f.atUploadStart(0)
 	time.Sleep(time.Duration(moment * float64(uploadingTime)))
 }

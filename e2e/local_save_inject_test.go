@@ -10,98 +10,98 @@ import (
 )
 
 // resumeUndisturbed checks that the preemptor starts during the upload, and that only the sharded gang waits for the upload.
-func (x *saveFaults) resumeUndisturbed(string) {
-	x.endPreemptor()
-	x.awaitResumed(x.home)
-	if !x.isUploading(x.home.id) {
-		x.t.Errorf("%s resumed only after its upload", x.home.id)
+func (f *saveFaults) resumeUndisturbed(string) {
+	f.endPreemptor()
+	f.awaitResumed(f.perRank)
+	if !f.isUploading(f.perRank.id) {
+		f.t.Errorf("%s resumed only after its upload", f.perRank.id)
 	}
-	if s := x.status(x.sharded.id); x.isUploading(x.sharded.id) && s.Code != client.WaitUploading {
-		x.t.Errorf("want a wait for the upload: %s", describe(s))
+	if s := f.status(f.sharded.id); f.isUploading(f.sharded.id) && s.Code != client.WaitUploading {
+		f.t.Errorf("want a wait for the upload: %s", describeGang(s))
 	}
 }
 
-func (x *saveFaults) preemptAgain(string) {
-	x.endPreemptor()
-	x.awaitResumed(x.home)
-	x.attempts[x.home.id] = x.home.last("start").Attempt
-	x.submitPreemptor()
-	x.endPreemptor()
+func (f *saveFaults) preemptAgain(string) {
+	f.endPreemptor()
+	f.awaitResumed(f.perRank)
+	f.attempts[f.perRank.id] = f.perRank.last("start").Attempt
+	f.submitPreemptor()
+	f.endPreemptor()
 }
 
 // pauseAndDownload pauses the gang that has resumed, holds the other, and requires that each one's download has its last save.
-func (x *saveFaults) pauseAndDownload(string) {
-	x.run("gangd", "hold", string(x.sharded.id))
-	x.cancel(x.preemptor)
-	x.awaitResumed(x.home)
-	x.run("gangd", "pause", string(x.home.id))
-	for _, g := range x.savers() {
-		dir := x.t.TempDir()
-		x.run("gangd", "download", "-checkpoint", string(g.id), dir)
+func (f *saveFaults) pauseAndDownload(string) {
+	f.run("gangd", "hold", string(f.sharded.id))
+	f.cancel(f.preemptor)
+	f.awaitResumed(f.perRank)
+	f.run("gangd", "pause", string(f.perRank.id))
+	for _, g := range f.savers() {
+		dir := f.t.TempDir()
+		f.run("gangd", "download", "-checkpoint", string(g.id), dir)
 		saved := g.last("saved")
 		header := fmt.Sprintf("[%d, %d, ", saved.Attempt, saved.Step)
-		files := x.listFiles(dir)
+		files := f.listFiles(dir)
 		if len(files) < 4 {
-			x.t.Errorf("the download of %s has only %v", g.id, files)
+			f.t.Errorf("the download of %s has only %v", g.id, files)
 		}
 		for path := range files {
-			if content := x.readText(path); !strings.HasPrefix(content, header) {
-				x.t.Errorf("%s begins with %.20q, want %q", path, content, header)
+			if content := f.readText(path); !strings.HasPrefix(content, header) {
+				f.t.Errorf("%s begins with %.20q, want %q", path, content, header)
 			}
 		}
-		x.run("gangd", "release", string(g.id))
+		f.run("gangd", "release", string(g.id))
 	}
 }
 
 // drainNode powers the node off as soon as its drain is complete, as an autoscaler would.
-func (x *saveFaults) drainNode(node string) {
-	id := x.nomadNode(node).ID
-	x.awaitUploadHold(id)
-	x.run("nomad", "node", "drain", "-enable", "-detach", "-deadline", "10m", "-yes", id)
-	x.cancel(x.preemptor)
-	x.eventually(recoveryTimeout, "the drain completes", func() string {
-		return missingUnless(x.nomadNode(node).DrainStrategy == nil, "%s is still draining", node)
+func (f *saveFaults) drainNode(node string) {
+	id := f.nomadNode(node).ID
+	f.awaitUploadHold(id)
+	f.run("nomad", "node", "drain", "-enable", "-detach", "-deadline", "10m", "-yes", id)
+	f.cancel(f.preemptor)
+	f.eventually(recoveryTimeout, "the drain completes", func() string {
+		return missingUnless(f.nomadNode(node).DrainStrategy == nil, "%s is still draining", node)
 	})
-	x.replaceNode(node)
+	f.replaceNode(node)
 }
 
 // replaceNode powers a node off, and lets the gangs use the spare one. Once they have resumed, the node returns as the spare.
-func (x *saveFaults) replaceNode(node string) {
-	x.powerOff(node)
-	x.cancel(x.preemptor)
-	x.setEligible([]string{x.nodes.spare}, true)
-	x.awaitSettled()
+func (f *saveFaults) replaceNode(node string) {
+	f.powerOff(node)
+	f.cancel(f.preemptor)
+	f.setEligible([]string{f.nodes.spare}, true)
+	f.awaitSettled()
 
-	x.nodes.active[slices.Index(x.nodes.active, node)] = x.nodes.spare
-	x.nodes.spare = node
-	_, err := x.nomad.Nodes().ToggleEligibility(x.nomadNode(node).ID, true, nil)
-	must(x.t, err)
-	x.powerOn(node)
-	x.setEligible([]string{node}, false)
+	f.nodes.active[slices.Index(f.nodes.active, node)] = f.nodes.spare
+	f.nodes.spare = node
+	_, err := f.nomad.Nodes().ToggleEligibility(f.nomadNode(node).ID, true, nil)
+	must(f.t, err)
+	f.powerOn(node)
+	f.setEligible([]string{node}, false)
 }
 
-func (x *saveFaults) rebootNode(node string) {
-	x.powerOff(node)
-	x.powerOn(node)
-	x.endPreemptor()
+func (f *saveFaults) rebootNode(node string) {
+	f.powerOff(node)
+	f.powerOn(node)
+	f.endPreemptor()
 }
 
-func (x *saveFaults) crashDriver(node string) {
-	x.killDriver(node)
-	x.endPreemptor()
+func (f *saveFaults) crashDriver(node string) {
+	f.killDriver(node)
+	f.endPreemptor()
 }
 
-func (x *saveFaults) crashKeepers(node string) {
-	onNode := pids(x.processesOf(node))
-	for _, keeper := range x.keepers() {
+func (f *saveFaults) crashKeepers(node string) {
+	onNode := pids(f.processesOf(node))
+	for _, keeper := range f.keepers() {
 		if slices.Contains(onNode, keeper.pid) {
 			_ = syscall.Kill(keeper.pid, syscall.SIGKILL) // its lane may have just closed
 		}
 	}
-	x.endPreemptor()
+	f.endPreemptor()
 }
 
-func (x *saveFaults) crashLeader(string) {
-	x.replaceLeader()
-	x.endPreemptor()
+func (f *saveFaults) crashLeader(string) {
+	f.replaceLeader()
+	f.endPreemptor()
 }

@@ -9,15 +9,15 @@ import (
 )
 
 // testUnfinishedLinesInLogs reads the progress bars of an array whose elements hang in their first step.
-func unfinishedLinesInLogs(t *testing.T, c *testCluster) {
+func testUnfinishedLinesInLogs(t *testing.T, c *testCluster) {
 	custom, err := os.ReadFile(filepath.Join(c.root, "jobspecs/custom/custom.nomad.hcl"))
 	must(t, err)
 	template := strings.NewReplacer(`job "custom"`, `job "bars"`, "14336", "0").Replace(string(custom))
 	defer c.run("nomad", "job", "stop", "-purge", "-detach", "bars")
-	c.run("nomad", "job", "run", "-detach", c.write("bars.nomad.hcl", template))
+	c.run("nomad", "job", "run", "-detach", c.writeFile("bars.nomad.hcl", template))
 
-	c.write("bar.sh", `printf 'first\nsecond\n\repoch 1 of 3\repoch 2 of 3' >&2; exec sleep 600`)
-	file := c.write("halfline.hcl", `gang "halfline" {
+	c.writeFile("bar.sh", `printf 'first\nsecond\n\repoch 1 of 3\repoch 2 of 3' >&2; exec sleep 600`)
+	file := c.writeFile("halfline.hcl", `gang "halfline" {
   template = "bars"
   gpus     = 1
   array    = "0-1"

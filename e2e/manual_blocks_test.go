@@ -27,8 +27,9 @@ var (
 	headingWord = regexp.MustCompile(`[a-z0-9]+`)
 	fileTitle   = regexp.MustCompile(`title="([^"]+)"`)
 	devCommand  = regexp.MustCompile(`^(sudo env "PATH=\$PATH" )?(gangd dev(?: .*)?)\n$`)
-	// varying matches what differs between runs: an ellipsis, the random part of an ID, a number with its unit, or padding.
-	varying = regexp.MustCompile(`\s*\.\.\.\s*|[-_][0-9a-z]{8,}\b|\d[\d.,]*(?:ms|s| ?[KMG]?i?B)?|\s+`)
+	// varyingText matches the text that differs between runs: an ellipsis, the random part of an ID, a number with
+	// its unit, or padding.
+	varyingText = regexp.MustCompile(`\s*\.\.\.\s*|[-_][0-9a-z]{8,}\b|\d[\d.,]*(?:ms|s| ?[KMG]?i?B)?|\s+`)
 )
 
 func pageBlocks(page string) (blocks []pageBlock) {
@@ -95,7 +96,7 @@ func missingLine(shown, printed string) string {
 func linePattern(line string) *regexp.Regexp {
 	pattern := ""
 	end := 0
-	for _, at := range varying.FindAllStringIndex(line, -1) {
+	for _, at := range varyingText.FindAllStringIndex(line, -1) {
 		pattern = pattern + regexp.QuoteMeta(line[end:at[0]])
 		end = at[1]
 		switch part := strings.TrimSpace(line[at[0]:at[1]]); {

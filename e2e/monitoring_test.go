@@ -32,7 +32,8 @@ func (c *testCluster) metric(agent int, series string) (value float64) {
 	return value
 }
 
-// currentMetric reads a gauge of the first agent after its next periodic update, which needs an idle GPU.
+// currentMetric reads a gauge of the first agent after its next periodic update. It detects updates by the counter of
+// idle GPU time, so at least one GPU must be idle.
 func (c *testCluster) currentMetric(series string) float64 {
 	const clock = `gangd_gpu_seconds_total{use="idle"}`
 	// The first change may belong to an update that is still in progress.
@@ -59,16 +60,16 @@ func (c *testCluster) monitoringFile(name string) string {
 
 func (c *testCluster) startPrometheus(address string) promServer {
 	c.run("gangd", "token", "create", "-role", "viewer", "-name", "prometheus", "-out", filepath.Join(c.dir, "prometheus.token"))
-	c.write("alerts.yml", c.monitoringFile("alerts.yml"))
-	local := strings.NewReplacer("127.0.0.1:4750", strings.TrimPrefix(c.gangd, "http://"), "15s", "1s")
-	config := c.write("prometheus.yml", local.Replace(c.monitoringFile("prometheus.yml")))
+	c.writeFile("alerts.yml", c.monitoringFile("alerts.yml"))
+	local := strings.NewReplacer("127.0.0.1:4750", strings.TrimPrefix(c.gangdURL, "http://"), "15s", "1s")
+	config := c.writeFile("prometheus.yml", local.Replace(c.monitoringFile("prometheus.yml")))
 	cmd := exec.CommandContext(c.t.Context(), "prometheus", "--config.file", config, "--web.listen-address", address,
 		"--storage.tsdb.path", c.t.TempDir(), "--log.level", "warn")
 	cmd.Stderr = c.t.Output()
 	if err := cmd.Start(); err != nil {
 		c.t.Fatalf("%v: run .tools/packages test", err)
 	}
-	c.t.Cleanup(func() { _ = cmd.Wait() }) // killed with the context
+	c.t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test's context kills the process
 	return promServer{c, address}
 }
 
@@ -76,11 +77,12 @@ func (c *testCluster) startPrometheus(address string) promServer {
 func (p promServer) await(queries ...string) {
 	p.c.t.Helper()
 	for _, query := range queries {
-		p.c.eventually(waitTimeout, query, func() string { return p.lacksNumber(query) })
+		p.c.eventually(waitTimeout, query, func() string { return p.describeMissingNumber(query) })
 	}
 }
 
-func (p promServer) lacksNumber(query string) string {
+// describeMissingNumber returns "" if a query returns a number, and otherwise describes the response.
+func (p promServer) describeMissingNumber(query string) string {
 	response, err := (&http.Client{Timeout: waitTimeout}).PostForm("http://"+p.address+"/api/v1/query", url.Values{"query": {query}})
 	if err != nil {
 		return err.Error()
@@ -111,7 +113,7 @@ func (c *testCluster) dashboardQueries() (queries []string) {
 		// A gang gets its own series only after minutes, so use its tenant's series instead.
 		"gangd_gang_gpu_utilization_ratio", "gangd_busy_gpus", "{{gang}}", "{{tenant}}", "by (gang)", "by (tenant)")
 	must(c.t, json.Unmarshal([]byte(variables.Replace(c.monitoringFile("dashboard.json"))), &dashboard))
-	// Only series without the label match vector(0).
+	// withLabel keeps only the series that have the label, because only those without it match vector(0).
 	const withLabel = "(%s) unless on (%s) vector(0)"
 	inLegend := regexp.MustCompile(`\{\{(\w+)\}\}`)
 	labelValues := regexp.MustCompile(`^label_values\((.*), (\w+)\)$`)
@@ -141,9 +143,9 @@ func (c *testCluster) alertSelectors() []string {
 	return regexp.MustCompile(`\b(gangd_\w+|up\b)(\{.*?\})?`).FindAllString(rules, -1)
 }
 
-// monitoring returns a test that runs a preemption on one node while Prometheus scrapes, and then checks the
+// monitoringTest returns a test that runs a preemption on one node while Prometheus scrapes, and then checks the
 // dashboard and the alerts against the scraped data.
-func monitoring(address string) func(*testing.T, *testCluster) {
+func monitoringTest(address string) func(*testing.T, *testCluster) {
 	return func(t *testing.T, c *testCluster) {
 		t.Cleanup(c.cancelAll)
 		p := c.startPrometheus(address)
@@ -152,20 +154,20 @@ func monitoring(address string) func(*testing.T, *testCluster) {
 		submit := func(tier, params string) gang.ID {
 			return c.submit(gangFile("watched", shape(8, 8, `tenant = "watched"`, `tier = "`+tier+`"`, worthPreempting), params))
 		}
-		const of = `{tenant="watched", tier="background"}`
-		victim := c.awaitProgress(submit("background", long)).ID
-		queued := submit("background", paced(200*time.Millisecond))
-		p.await("gangd_queued_gangs"+of+" == 1", "gangd_queued_gpus"+of+" == 8", "gangd_allocated_gpus"+of+" == 8",
-			`gangd_waiting_gangs{tenant="watched", reason="capacity"} == 1`, "sum(gangd_startable_gangs"+of+") == 0",
-			"gangd_queue_oldest_seconds"+of+" > 0", "increase(gangd_tenant_gpu_seconds_total"+of+"[1h]) > 0",
+		const labels = `{tenant="watched", tier="background"}`
+		victim := c.awaitProgress(submit("background", longParams)).ID
+		queued := submit("background", pacedParams(200*time.Millisecond))
+		p.await("gangd_queued_gangs"+labels+" == 1", "gangd_queued_gpus"+labels+" == 8", "gangd_allocated_gpus"+labels+" == 8",
+			`gangd_waiting_gangs{tenant="watched", reason="capacity"} == 1`, "sum(gangd_startable_gangs"+labels+") == 0",
+			"gangd_queue_oldest_seconds"+labels+" > 0", "increase(gangd_tenant_gpu_seconds_total"+labels+"[1h]) > 0",
 			`gangd_gpu_states{state="allocated"} == 8`, `gangd_gpu_states{state="unavailable"} >= 16`, `gangd_nodes{state="ready"} == 1`,
-			`gangd_pool_max_nodes{pool="spare"} == 3`, "gangd_measured_gpus"+of+" == 8")
+			`gangd_pool_max_nodes{pool="spare"} == 3`, "gangd_measured_gpus"+labels+" == 8")
 
-		c.awaitState(submit("interactive", brief), waitTimeout, gang.Succeeded)
+		c.awaitState(submit("interactive", briefParams), waitTimeout, gang.Succeeded)
 		c.run("gangd", "cancel", string(victim))
 		c.awaitState(queued, waitTimeout, gang.Succeeded)
-		p.await("gangd_preemptions_total"+of+" >= 1", "gangd_tenant_lost_gpu_seconds_total"+of+" > 0", "gangd_queued_gangs"+of+" == 0",
-			"sum(gangd_gangs_finished_total"+of+") == 2", "gangd_wait_seconds_count"+of+" >= 2", "gangd_first_step_seconds_count"+of+" == 2")
+		p.await("gangd_preemptions_total"+labels+" >= 1", "gangd_tenant_lost_gpu_seconds_total"+labels+" > 0", "gangd_queued_gangs"+labels+" == 0",
+			"sum(gangd_gangs_finished_total"+labels+") == 2", "gangd_wait_seconds_count"+labels+" >= 2", "gangd_first_step_seconds_count"+labels+" == 2")
 
 		queries, selectors := c.dashboardQueries(), c.alertSelectors()
 		t.Logf("%d dashboard queries, %d alert selectors", len(queries), len(selectors))

@@ -10,9 +10,9 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// namesSelectOwnGangs checks that, when two people share a token and use the same gang name, the name selects each
-// person's own gang.
-func namesSelectOwnGangs(t *testing.T, c *testCluster) {
+// testNamesSelectOwnGangs checks that, when two people share a token and use the same gang name, the name selects
+// each person's own gang.
+func testNamesSelectOwnGangs(t *testing.T, c *testCluster) {
 	team := c.tenant("names")
 	person := func(login string) *testCluster {
 		as := *team
@@ -33,20 +33,20 @@ func namesSelectOwnGangs(t *testing.T, c *testCluster) {
 	c.awaitState(foreign, waitTimeout, gang.Succeeded)
 
 	results := filepath.Join(t.TempDir(), "results")
-	c.contains(first.run("gangd", "download", "train", results), string(own))
+	c.requireContains(first.run("gangd", "download", "train", results), string(own))
 	model, err := os.ReadFile(filepath.Join(results, "model.pt"))
 	must(t, err)
 	if string(model) != "first\n" {
-		t.Errorf("the first user got the model of %q", model)
+		t.Errorf("the first user downloaded the model %q, want their own", model)
 	}
 
 	active := start(second, "sleep 600")
-	first.refuses([]string{"cancel", "train"}, string(own))
-	person("third").refuses([]string{"cancel", "train"}, "second@")
-	c.contains(first.run("gangd", "status"), "second@")
+	first.requireRefusal([]string{"cancel", "train"}, string(own))
+	person("third").requireRefusal([]string{"cancel", "train"}, "second@")
+	c.requireContains(first.run("gangd", "status"), "second@")
 	if s := c.status(active); s.State.Terminal() || s.State == gang.Stopping {
 		t.Errorf("someone else stopped %s by its name", active)
 	}
-	c.contains(second.run("gangd", "cancel", "train"), string(active))
+	c.requireContains(second.run("gangd", "cancel", "train"), string(active))
 	c.awaitState(active, waitTimeout, gang.Cancelled)
 }

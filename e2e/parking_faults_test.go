@@ -30,15 +30,15 @@ type modelSwitches struct {
 // switchFault selects the faults to inject during a model switch. They happen in the order of the fields.
 type switchFault struct{ cancel, keeper, failover bool }
 
-// interruptedSwitches injects faults while a lane wakes a parked model, or loads a new one.
-func interruptedSwitches(t *testing.T, c *testCluster) {
+// testInterruptedSwitches injects faults while a lane wakes a parked model, or loads a new one.
+func testInterruptedSwitches(t *testing.T, c *testCluster) {
 	c.restartWithLaneIdle(time.Hour)
 	t.Cleanup(func() {
 		c.restartWithLaneIdle(laneIdle)
 		c.awaitIdle(laneIdle + waitTimeout)
 	})
 	c.limitNodes(2)
-	c.template("switching", []string{}, `default     = 0`, `default = 512`)
+	c.registerVariant("switching", []string{}, `default     = 0`, `default = 512`)
 	s := &modelSwitches{testCluster: c}
 	s.requireSuccess(s.start(s.newModel()), 1)
 	for _, f := range sample(3, []struct {
@@ -78,7 +78,7 @@ func (s *modelSwitches) newModel() string {
 
 func (s *modelSwitches) start(model string) gang.ID {
 	attributes := shape(switchGPUs, 8, fmt.Sprintf("model = %q\ntenant = %q", model, switchTenant), "infra_retries = 0", "checkpoint {}")
-	id := s.submitForTest(withTemplate("switching", gangFile("switch", attributes, brief)))
+	id := s.submitForTest(withTemplate("switching", gangFile("switch", attributes, briefParams)))
 	s.gangs = append(s.gangs, id)
 	return id
 }
@@ -105,7 +105,7 @@ func (s *modelSwitches) interrupt(previous, next string, f switchFault) {
 	}
 	if f.keeper {
 		if agents := (failoverCluster{testCluster: s.testCluster}); f.failover {
-			agents.signal(agents.leader(), syscall.SIGSTOP) // so that only its successor learns of the loss
+			agents.signal(agents.leader(), syscall.SIGSTOP) // freeze the leader, so that only its successor learns of the loss
 		}
 		must(s.t, syscall.Kill(held.parent, syscall.SIGKILL))
 		attempt++
@@ -113,7 +113,7 @@ func (s *modelSwitches) interrupt(previous, next string, f switchFault) {
 	if f.failover {
 		s.replaceLeader()
 		s.eventually(waitTimeout, "the new leader accepts gangs", func() string {
-			a := s.post("/v1/gangs/plan", gangFile("probe", shape(1, 1, "checkpoint {}"), brief))
+			a := s.post("/v1/gangs/plan", gangFile("probe", shape(1, 1, "checkpoint {}"), briefParams))
 			return missingUnless(a.status == http.StatusOK, "%d %s, %v", a.status, a.body, a.err)
 		})
 	}
@@ -144,7 +144,7 @@ func (s *modelSwitches) requireSuccess(id gang.ID, attempt int) {
 		s.video = got.Artifact.SHA256
 	}
 	if got.Attempt != attempt || got.Artifact.SHA256 != s.video {
-		s.t.Fatalf("attempt %d made %s, want attempt %d and %s: %+v", got.Attempt, got.Artifact.SHA256, attempt, s.video, got.Attempts)
+		s.t.Fatalf("attempt %d produced %s, want attempt %d and %s: %+v", got.Attempt, got.Artifact.SHA256, attempt, s.video, got.Attempts)
 	}
 	model := gang.ModelName(got.Spec.Model)
 	s.eventually(waitTimeout, "the leader and the lanes agree", func() string {

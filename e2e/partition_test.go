@@ -33,25 +33,25 @@ func startLinkProxy(t testing.TB, to string) *linkProxy {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
-	w := &linkProxy{listener: l, target: to, open: make(chan struct{})}
-	close(w.open)
-	t.Cleanup(func() { l.Close(); w.heal() })
+	proxy := &linkProxy{listener: l, target: to, open: make(chan struct{})}
+	close(proxy.open)
+	t.Cleanup(func() { l.Close(); proxy.heal() })
 	go func() {
 		for {
 			conn, err := l.Accept()
 			if err != nil {
 				return
 			}
-			go w.forward(conn)
+			go proxy.forward(conn)
 		}
 	}()
-	return w
+	return proxy
 }
 
-func (w *linkProxy) forward(near net.Conn) {
+func (proxy *linkProxy) forward(near net.Conn) {
 	defer near.Close()
-	<-w.gate()
-	far, err := net.Dial("tcp", w.target)
+	<-proxy.gate()
+	far, err := net.Dial("tcp", proxy.target)
 	if err != nil {
 		return
 	}
@@ -59,33 +59,33 @@ func (w *linkProxy) forward(near net.Conn) {
 	ended := make(chan struct{}, 2)
 	for _, way := range [][2]net.Conn{{near, far}, {far, near}} {
 		go func() {
-			io.Copy(gatedWriter{w, way[1]}, way[0])
+			io.Copy(gatedWriter{proxy, way[1]}, way[0])
 			ended <- struct{}{}
 		}()
 	}
 	<-ended
-	<-w.gate() // a partition also delays the close
+	<-proxy.gate() // a partition also delays the close
 }
 
-func (w *linkProxy) gate() chan struct{} {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.open
+func (proxy *linkProxy) gate() chan struct{} {
+	proxy.mu.Lock()
+	defer proxy.mu.Unlock()
+	return proxy.open
 }
 
-func (w *linkProxy) cut() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.open = make(chan struct{})
+func (proxy *linkProxy) cut() {
+	proxy.mu.Lock()
+	defer proxy.mu.Unlock()
+	proxy.open = make(chan struct{})
 }
 
-func (w *linkProxy) heal() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (proxy *linkProxy) heal() {
+	proxy.mu.Lock()
+	defer proxy.mu.Unlock()
 	select {
-	case <-w.open:
+	case <-proxy.open:
 	default:
-		close(w.open)
+		close(proxy.open)
 	}
 }
 
@@ -95,14 +95,14 @@ type gatedWriter struct {
 	to io.Writer
 }
 
-func (h gatedWriter) Write(b []byte) (int, error) {
-	<-h.gate()
-	return h.to.Write(b)
+func (w gatedWriter) Write(b []byte) (int, error) {
+	<-w.gate()
+	return w.to.Write(b)
 }
 
-// survivesPartition cuts a node off from gangd and from Nomad while a gang runs there. After lost_after the gang
+// testSurvivesPartition cuts a node off from gangd and from Nomad while a gang runs there. After lost_after the gang
 // resumes elsewhere. Its old ranks keep running until the node returns.
-func survivesPartition(t *testing.T, c *testCluster, proxies map[string]*linkProxy) {
+func testSurvivesPartition(t *testing.T, c *testCluster, proxies map[string]*linkProxy) {
 	t.Cleanup(c.cancelAll)
 	want := c.awaitState(c.submit(partitionGang("undisturbed", 0)), waitTimeout, gang.Succeeded).Artifact.SHA256
 	c.awaitIdle(waitTimeout)
@@ -120,27 +120,27 @@ func survivesPartition(t *testing.T, c *testCluster, proxies map[string]*linkPro
 	})
 	done := c.awaitState(id, waitTimeout, gang.Succeeded)
 	if by := c.publishedBy(id); done.Attempt != 2 || by != 2 || done.Artifact.SHA256 != want {
-		t.Errorf("attempt %d made the video %s, undisturbed it is %s; attempt %d published it", done.Attempt, done.Artifact.SHA256, want, by)
+		t.Errorf("attempt %d produced the video %s, want %s; attempt %d published it; want attempt 2 in both cases", done.Attempt, done.Artifact.SHA256, want, by)
 	}
 	c.eventually(waitTimeout, "the node is back", func() string { return c.notReadyReason(node) })
 	c.awaitIdle(waitTimeout)
-	c.deletesCheckpoints()
+	c.deleteCheckpoints()
 }
 
 // partitionGang returns the file of a gang whose video does not depend on the step time.
 func partitionGang(name string, step time.Duration, params ...string) string {
-	return gangFile(name, shape(8, 8, "checkpoint {}", `lost_after = "5s"`), fmt.Sprintf("%sseed = 3\nsteps = 40\nstep_ms = %d\n", small, step.Milliseconds())+strings.Join(params, ""))
+	return gangFile(name, shape(8, 8, "checkpoint {}", `lost_after = "5s"`), fmt.Sprintf("%sseed = 3\nsteps = 40\nstep_ms = %d\n", smallParams, step.Milliseconds())+strings.Join(params, ""))
 }
 
 // cutOff cuts the proxy between a node and gangd. It also freezes the node's Nomad agent, whose connections do not
 // use the proxy.
-func (c *testCluster) cutOff(node string, w *linkProxy) (heal func()) {
-	agent, err := strconv.Atoi(c.agent("pid", node))
+func (c *testCluster) cutOff(node string, proxy *linkProxy) (heal func()) {
+	agent, err := strconv.Atoi(c.controlAgent("pid", node))
 	must(c.t, err)
 	must(c.t, syscall.Kill(agent, syscall.SIGSTOP))
-	w.cut()
+	proxy.cut()
 	return sync.OnceFunc(func() {
-		w.heal()
+		proxy.heal()
 		must(c.t, syscall.Kill(agent, syscall.SIGCONT))
 	})
 }
@@ -150,23 +150,23 @@ func (c *testCluster) cutOff(node string, w *linkProxy) (heal func()) {
 func (c *testCluster) awaitResumeElsewhere(first ganginfo.Status, old []process) {
 	c.t.Helper()
 	var s ganginfo.Status
-	c.eventually(waitTimeout, "it goes on elsewhere", func() string {
+	c.eventually(waitTimeout, "the gang resumes on another node", func() string {
 		c.requireNoSharedGPU()
 		s = c.status(first.ID)
 		if s.Attempt != 2 || !hasRun(s) {
-			return fmt.Sprintf("it is %s at attempt %d: %s%s", s.State, s.Attempt, s.Why, s.Reason)
+			return fmt.Sprintf("the gang is %s at attempt %d: %s%s", s.State, s.Attempt, s.Why, s.Reason)
 		}
 		return ""
 	})
-	if len(living(old)) != len(old) || s.Lanes[0].Node == first.Lanes[0].Node {
-		c.t.Errorf("%d of %d old ranks live on %s, the second attempt is on %s", len(living(old)), len(old), first.Lanes[0].NodeName, s.Lanes[0].NodeName)
+	if len(livingProcesses(old)) != len(old) || s.Lanes[0].Node == first.Lanes[0].Node {
+		c.t.Errorf("%d of %d old ranks run on %s, and the second attempt is on %s; want all still running, and a different node", len(livingProcesses(old)), len(old), first.Lanes[0].NodeName, s.Lanes[0].NodeName)
 	}
 }
 
 // describeRunning lists the processes that are still running, or returns "" if all have exited.
 func describeRunning(ps []process) string {
-	if left := living(ps); len(left) > 0 {
-		return fmt.Sprintf("%v live", pidsOf(left))
+	if left := livingProcesses(ps); len(left) > 0 {
+		return fmt.Sprintf("processes %v are still running", pidsOf(left))
 	}
 	return ""
 }

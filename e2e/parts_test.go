@@ -7,28 +7,29 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 )
 
-// part is one subtest on a shared cluster. It must also pass alone, because a failed part is reproduced on a new cluster.
-type part struct {
+// subtest is one subtest on a shared cluster. It must also pass alone, because a failure is reproduced by running
+// only that subtest on a new cluster.
+type subtest struct {
 	name string
-	// nodes is how many of the cluster's nodes are eligible while the part runs; 0 means all.
+	// nodes is how many of the cluster's nodes are eligible while the subtest runs; 0 means all.
 	nodes int
 	run   func(t *testing.T, c *testCluster)
 }
 
-// runParts runs the parts in order. -run TestLanes/cancelled selects one.
-func (c *testCluster) runParts(t *testing.T, parts ...part) {
-	for _, p := range parts {
-		t.Run(p.name, func(t *testing.T) {
+// runSubtests runs the subtests in order. A flag such as -run TestLanes/cancelled selects one.
+func (c *testCluster) runSubtests(t *testing.T, subtests ...subtest) {
+	for _, s := range subtests {
+		t.Run(s.name, func(t *testing.T) {
 			c := c.with(t)
-			if p.nodes > 0 {
-				c.limitNodes(p.nodes)
+			if s.nodes > 0 {
+				c.limitNodes(s.nodes)
 			}
-			p.run(t, c)
+			s.run(t, c)
 		})
 	}
 }
 
-// scaled returns a test's size: the smallest that shows its behavior, or the full size with -everything.
+// scaled returns the size for a test: by default least, the smallest that shows the behavior, and with -everything full.
 func scaled[T any](least, full T) T {
 	if *everything {
 		return full
@@ -51,8 +52,9 @@ func (c *testCluster) limitNodes(nodes int) {
 		c.run("nomad", "node", "eligibility", "-disable", id)
 		c.t.Cleanup(func() { c.run("nomad", "node", "eligibility", "-enable", id) })
 	}
-	c.eventually(waitTimeout, fmt.Sprintf("gangs find %d nodes", nodes), func() string {
-		// Counting ready nodes is not enough: a node that the previous part excluded may return after this part's have left.
+	c.eventually(waitTimeout, fmt.Sprintf("only the first %d nodes are ready", nodes), func() string {
+		// Counting ready nodes is not enough. The count can be right while a node that the previous subtest excluded
+		// has not returned, and one that this subtest excludes has not yet become ineligible.
 		for _, n := range c.nodes() {
 			if (n.State == client.NodeReady) == excluded[n.Name] {
 				return fmt.Sprintf("%s is %s", n.Name, n.State)

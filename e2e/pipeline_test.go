@@ -12,20 +12,20 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// pipelineAcrossFailover runs the example pipeline. One leader sees the drafts succeed, and the
-// next one passes their outputs to a plain command and a protocol runner.
-func pipelineAcrossFailover(t *testing.T, c *testCluster) {
+// testPipelineAcrossFailover runs the example pipeline. One leader sees the drafts succeed, and the next one passes
+// their outputs to a plain command and a protocol runner.
+func testPipelineAcrossFailover(t *testing.T, c *testCluster) {
 	t.Cleanup(c.cancelAll)
 	c.run("nomad", "job", "run", "jobspecs/pipeline/upscale.nomad.hcl")
 	example, err := os.ReadFile(filepath.Join(c.root, "jobspecs/pipeline/film.gang.hcl"))
 	must(t, err)
 	const gated = "after_any = [\"gate\"]\n"
 	file := strings.Replace(string(example), "  inputs", gated+"inputs", 1) +
-		gangFile("gate", "gpus = 1\narray = \"0-119%1\"", small+"steps = 1000\nstep_ms = 5000\n") +
-		gangFile("doomed", "gpus = 1\nafter = [\"gate\"]", brief) +
-		gangFile("remix", shape(2, 1, gated, `inputs = { image = "draft[2].thumbnail" }`), brief) +
-		gangFile("control", "gpus = 1", brief)
-	file = strings.ReplaceAll(file, "  template =", "checkpoint {}\ntemplate =") // spot nodes require it
+		gangFile("gate", "gpus = 1\narray = \"0-119%1\"", smallParams+"steps = 1000\nstep_ms = 5000\n") +
+		gangFile("doomed", "gpus = 1\nafter = [\"gate\"]", briefParams) +
+		gangFile("remix", shape(2, 1, gated, `inputs = { image = "draft[2].thumbnail" }`), briefParams) +
+		gangFile("control", "gpus = 1", briefParams)
+	file = strings.ReplaceAll(file, "  template =", "checkpoint {}\ntemplate =") // spot nodes take only gangs with checkpoints
 	receiver := c.receiveEndings(t)
 	ids := strings.Fields(string(c.submit(file)))
 	draft := ids[0]
@@ -56,7 +56,7 @@ func pipelineAcrossFailover(t *testing.T, c *testCluster) {
 	})
 
 	if s := c.status(dependent); s.State != gang.Cancelled || !strings.Contains(s.Why, "dependency gate-") {
-		t.Errorf("the dependant of a cancelled array is %s: %s", s.State, s.Why)
+		t.Errorf("the dependent of a cancelled array is %s, want it cancelled because of its dependency: %s", s.State, s.Why)
 	}
 	if c.status(remix).Artifact.SHA256 == c.status(control).Artifact.SHA256 {
 		t.Error("the input image had no effect")
@@ -89,5 +89,5 @@ func (c *testCluster) replaceLeader() {
 	old := otherThan("")
 	agents.signal(old, syscall.SIGKILL)
 	otherThan(old)
-	c.agent("start", old)
+	c.controlAgent("start", old)
 }

@@ -28,16 +28,16 @@ const readyTimeout = 30 * time.Second
 // waitTimeout limits the waits for anything that has no guaranteed latency.
 const waitTimeout = time.Minute
 
-// scenarioParts returns a part for each scenario, limited to the given number of nodes.
-func scenarioParts(nodes int, all ...scenario) (parts []part) {
+// scenarioSubtests returns a subtest for each scenario, limited to the given number of nodes.
+func scenarioSubtests(nodes int, all ...scenario) (subtests []subtest) {
 	for _, s := range all {
-		parts = append(parts, part{s.name, nodes, func(t *testing.T, c *testCluster) {
+		subtests = append(subtests, subtest{name: s.name, nodes: nodes, run: func(t *testing.T, c *testCluster) {
 			t.Cleanup(c.cancelAll)
 			s.run(c)
 			c.awaitIdle(waitTimeout)
 		}})
 	}
-	return parts
+	return subtests
 }
 
 // with returns a copy of the cluster that reports to a subtest.
@@ -56,7 +56,7 @@ func (c *testCluster) cancelAll() {
 	must(c.t, c.get("/v1/gangs", &all))
 	for _, g := range all.Gangs {
 		if !g.State.Terminal() {
-			c.t.Logf("left by the story: %s is %s (attempt %d): %s%s", g.ID, g.State, g.Attempt, g.Why, g.Reason)
+			c.t.Logf("left by the failed test: %s is %s (attempt %d): %s%s", g.ID, g.State, g.Attempt, g.Why, g.Reason)
 			c.cancel(g.ID)
 		}
 	}
@@ -64,18 +64,19 @@ func (c *testCluster) cancelAll() {
 }
 
 var placementScenarios = []scenario{
-	{"a gang of 16 lands inside one leaf, on exactly the GPUs of its record", (*testCluster).placesInOneLeaf},
-	{"a gang of 2 x 4 has the same GPU indexes on both nodes, beside single GPUs", (*testCluster).alignsGPUIndexes},
-	{"every rank is told its place, as torchrun tells it", (*testCluster).setsTorchrunVariables},
-	{"a gang that does not fit whole starts no member", (*testCluster).startsAllOrNothing},
-	{"two gangs that want all GPUs at once run one after the other", (*testCluster).serializesFullClusterGangs},
+	{"a gang of 16 lands inside one leaf, on exactly the GPUs of its record", (*testCluster).testPlacesInOneLeaf},
+	{"a gang of 2 x 4 has the same GPU indexes on both nodes, beside single GPUs", (*testCluster).testAlignsGPUIndexes},
+	{"every rank gets torchrun's variables", (*testCluster).testSetsTorchrunVariables},
+	{"a gang that does not fit whole starts no member", (*testCluster).testStartsAllOrNothing},
+	{"two gangs that want all GPUs at once run one after the other", (*testCluster).testSerializesFullClusterGangs},
 }
 
-// Gang params for up to 16 ranks. A brief run ends soon, and a long one has to be cancelled.
+// These are HCL params of the reference runner, for up to 16 ranks. smallParams sets only the video's size. A run
+// with briefParams ends soon, and one with longParams has to be cancelled.
 const (
-	small = "width = 64\nheight = 64\nframes = 16\nclips = 2\n"
-	brief = small + "steps = 5\n"
-	long  = small + "steps = 1000\nstep_ms = 300\n"
+	smallParams = "width = 64\nheight = 64\nframes = 16\nclips = 2\n"
+	briefParams = smallParams + "steps = 5\n"
+	longParams  = smallParams + "steps = 1000\nstep_ms = 300\n"
 )
 
 // hasRun reports whether the current attempt has started. A short one may end between two polls.
@@ -89,9 +90,9 @@ func slowFirstAttempt(step int) string {
 	return fmt.Sprintf("\nslow = { all = true, step = %d, attempt = 1, ms = 3000 }\n", step)
 }
 
-// paced returns the params of a run of ten steps, each of which takes at least the given time.
-func paced(step time.Duration) string {
-	return fmt.Sprintf("%ssteps = 10\nstep_ms = %d\n", small, step.Milliseconds())
+// pacedParams returns the params of a run of ten steps, each of which takes at least the given time.
+func pacedParams(step time.Duration) string {
+	return fmt.Sprintf("%ssteps = 10\nstep_ms = %d\n", smallParams, step.Milliseconds())
 }
 
 // for32Ranks adapts params to 32 ranks.
@@ -99,9 +100,9 @@ func for32Ranks(params string) string {
 	return strings.Replace(params, "frames = 16", "frames = 32", 1)
 }
 
-// shape returns a gang's size attributes, followed by any further lines.
-func shape(gpus, perNode int, more ...string) string {
-	return fmt.Sprintf("gpus = %d\ngpus_per_node = %d\n%s", gpus, perNode, strings.Join(more, "\n"))
+// shape returns the HCL attributes gpus and gpus_per_node of a gang, followed by any further lines.
+func shape(gpus, perNode int, extraLines ...string) string {
+	return fmt.Sprintf("gpus = %d\ngpus_per_node = %d\n%s", gpus, perNode, strings.Join(extraLines, "\n"))
 }
 
 const inOneLeaf = "topology {\n require = \"leaf\"\n}"
@@ -111,10 +112,10 @@ func withTemplate(name, file string) string {
 	return strings.Replace(file, `template = "ddim"`, fmt.Sprintf("template = %q", name), 1)
 }
 
-// template registers a variant of the reference template under another name. args are its runner's flags, and replace
-// holds pairs of old and new text. The variant has no run_as, so that it can use the test's files, or name its own
-// user.
-func (c *testCluster) template(name string, args []string, replace ...string) {
+// registerVariant registers a variant of the reference template under another name. args are its runner's flags, and
+// replace holds pairs of old and new text. The variant has no run_as, so that it can use the test's files, or name
+// its own user.
+func (c *testCluster) registerVariant(name string, args []string, replace ...string) {
 	c.t.Helper()
 	src, err := os.ReadFile(filepath.Join(c.root, "jobspecs/ddim/ddim.nomad.hcl"))
 	must(c.t, err)
@@ -132,11 +133,11 @@ func (c *testCluster) template(name string, args []string, replace ...string) {
 	c.run("nomad", "job", "run", "-var", "args="+string(flags), file)
 }
 
-func (c *testCluster) placesInOneLeaf() {
-	id := c.submit(gangFile("leaf", shape(16, 8), long))
+func (c *testCluster) testPlacesInOneLeaf() {
+	id := c.submit(gangFile("leaf", shape(16, 8), longParams))
 	s := c.awaitState(id, waitTimeout, gang.Running)
 	if len(s.Members) != 2 || len(c.leaves(s)) != 1 {
-		c.t.Errorf("%d members in the leaves %v", len(s.Members), c.leaves(s))
+		c.t.Errorf("got %d members in the leaves %v, want 2 in one leaf", len(s.Members), c.leaves(s))
 	}
 	c.requireRecordedGPUs(s)
 	c.run("gangd", "cancel", string(id))
@@ -169,7 +170,7 @@ func (c *testCluster) requireRecordedGPUs(s ganginfo.Status) {
 	c.t.Helper()
 	ranks := c.ranks(s)
 	if len(ranks) != s.Members.GPUs() {
-		c.t.Fatalf("%d runners live, want %d", len(ranks), s.Members.GPUs())
+		c.t.Fatalf("%d runners are running, want %d", len(ranks), s.Members.GPUs())
 	}
 	for i, m := range s.Lanes {
 		var uuids []string
@@ -199,34 +200,34 @@ func (c *testCluster) requireEnv(p process, want map[string]string) {
 	}
 }
 
-func (c *testCluster) alignsGPUIndexes() {
+func (c *testCluster) testAlignsGPUIndexes() {
 	var singles []gang.ID
 	for i := range 3 {
-		singles = append(singles, c.submit(gangFile(fmt.Sprintf("single-%d", i), shape(1, 1), long)))
+		singles = append(singles, c.submit(gangFile(fmt.Sprintf("single-%d", i), shape(1, 1), longParams)))
 	}
 	for _, id := range singles {
 		c.awaitState(id, waitTimeout, gang.Running)
 	}
-	id := c.submit(gangFile("rails", shape(8, 4), long))
+	id := c.submit(gangFile("rails", shape(8, 4), longParams))
 	s := c.awaitState(id, waitTimeout, gang.Running)
 	if len(s.Members) != 2 || len(c.leaves(s)) != 1 || !slices.Equal(s.Members[0].GPUs, s.Members[1].GPUs) {
-		c.t.Errorf("members %v in the leaves %v", s.Members, c.leaves(s))
+		c.t.Errorf("got members %v in the leaves %v, want two in one leaf with the same GPU indexes", s.Members, c.leaves(s))
 	}
-	disturbed := false
+	sharesNode := false
 	for _, m := range s.Members {
 		islands := map[int]bool{}
 		for _, g := range c.nodeByID(m.Node).GPUs {
 			if slices.Contains(m.GPUs, g.Index) {
 				islands[g.Island] = true
 			}
-			disturbed = disturbed || slices.Contains(singles, gang.ID(g.Gang))
+			sharesNode = sharesNode || slices.Contains(singles, gang.ID(g.Gang))
 		}
 		if len(islands) != 1 {
-			c.t.Errorf("GPUs %v of node %s lie in the islands %v", m.GPUs, m.Node, islands)
+			c.t.Errorf("GPUs %v of node %s are in the islands %v, want one island", m.GPUs, m.Node, islands)
 		}
 	}
-	if !disturbed {
-		c.t.Error("the single GPUs lie on other nodes: the story shows nothing")
+	if !sharesNode {
+		c.t.Error("the one-GPU gangs are on other nodes, so the test proves nothing")
 	}
 	c.requireRecordedGPUs(s)
 	for _, id := range append(singles, id) {
@@ -234,26 +235,26 @@ func (c *testCluster) alignsGPUIndexes() {
 	}
 }
 
-// shell registers a template whose ranks run a script with protocol "none".
-func (c *testCluster) shell(name, script string) {
+// registerInlineScript registers a template whose ranks run a script with protocol "none".
+func (c *testCluster) registerInlineScript(name, script string) {
 	c.t.Helper()
-	c.template(name, []string{"-c", script}, `default     = "gangd-ddim"`, `default     = "sh"`,
+	c.registerVariant(name, []string{"-c", script}, `default     = "gangd-ddim"`, `default     = "sh"`,
 		`processes = "gpu"`, "processes = \"gpu\"\n protocol = \"none\"")
 }
 
-// setsTorchrunVariables checks that ranks start with torchrun's variables. Each rank exits once the test opens the
-// FIFO that it reads.
-func (c *testCluster) setsTorchrunVariables() {
+// testSetsTorchrunVariables checks that ranks start with torchrun's variables. Each rank exits once the test opens
+// the FIFO that it reads.
+func (c *testCluster) testSetsTorchrunVariables() {
 	fifo := filepath.Join(c.dir, "fifo")
 	must(c.t, syscall.Mkfifo(fifo, 0o600))
-	c.shell("plain", ": < "+fifo)
+	c.registerInlineScript("plain", ": < "+fifo)
 	id := c.submit(withTemplate("plain", gangFile("plain", shape(8, 4), "")))
 	s := c.awaitState(id, waitTimeout, gang.Running)
 	var ranks []process
 	c.eventually(waitTimeout, "all ranks run", func() string {
 		ranks = slices.DeleteFunc(processes(), func(p process) bool { return !strings.HasSuffix(p.cmdline, fifo) || p.getenv("RANK") == "" })
 		if len(ranks) != 8 {
-			return fmt.Sprintf("%d do", len(ranks))
+			return fmt.Sprintf("%d ranks are running", len(ranks))
 		}
 		return ""
 	})
@@ -270,7 +271,7 @@ func (c *testCluster) setsTorchrunVariables() {
 		seen[p.getenv("RANK")] = true
 	}
 	if len(seen) != 8 || ranks[0].getenv("MASTER_PORT") == "" {
-		c.t.Errorf("ranks %v with the master port %q", seen, ranks[0].getenv("MASTER_PORT"))
+		c.t.Errorf("got ranks %v and the master port %q, want 8 ranks and a port", seen, ranks[0].getenv("MASTER_PORT"))
 	}
 	w, err := os.OpenFile(fifo, os.O_WRONLY, 0)
 	must(c.t, err)
@@ -278,32 +279,32 @@ func (c *testCluster) setsTorchrunVariables() {
 	c.awaitState(id, waitTimeout, gang.Succeeded)
 }
 
-// startsAllOrNothing leaves 8 GPUs free in each of two leaves, and requires that a gang which needs 16 in one leaf
-// starts no member.
-func (c *testCluster) startsAllOrNothing() {
+// testStartsAllOrNothing leaves 8 GPUs free in each of two leaves, and requires that a gang which needs 16 in one
+// leaf starts no member.
+func (c *testCluster) testStartsAllOrNothing() {
 	var holders []gang.ID
 	var leaves []string
 	for i := range 3 {
-		id := c.submit(gangFile(fmt.Sprintf("holder-%d", i), shape(8, 8), long))
+		id := c.submit(gangFile(fmt.Sprintf("holder-%d", i), shape(8, 8), longParams))
 		holders = append(holders, id)
 		leaves = append(leaves, c.leaves(c.awaitState(id, waitTimeout, gang.Running))...)
 	}
 	if leaves[0] != leaves[1] || leaves[0] == leaves[2] {
-		c.t.Fatalf("the holders lie in %v: the first two should share a leaf", leaves)
+		c.t.Fatalf("the holders are in the leaves %v: the first two should share a leaf", leaves)
 	}
 	c.run("gangd", "cancel", string(holders[0]))
-	c.eventually(waitTimeout, "its GPUs are free", func() string {
+	c.eventually(waitTimeout, "the first holder's GPUs are free", func() string {
 		free := 0
 		for _, n := range c.nodes() {
 			free += n.Free
 		}
 		if free != 16 {
-			return fmt.Sprintf("%d are", free)
+			return fmt.Sprintf("%d GPUs are free, want 16", free)
 		}
 		return ""
 	})
 
-	wide := c.submit(gangFile("wide", shape(16, 8, inOneLeaf), brief))
+	wide := c.submit(gangFile("wide", shape(16, 8, inOneLeaf), briefParams))
 	requireNotStarted := func() {
 		c.t.Helper()
 		c.eventually(waitTimeout, "only the holders are in Nomad", func() string {
@@ -313,7 +314,7 @@ func (c *testCluster) startsAllOrNothing() {
 			return ""
 		})
 		if s := c.status(wide); s.State != gang.Queued || s.Attempt != 0 || len(s.Members) != 0 || s.Code != client.WaitTopology {
-			c.t.Errorf("it is %s with attempt %d, members %v, code %s", s.State, s.Attempt, s.Members, s.Code)
+			c.t.Errorf("the wide gang is %s with attempt %d, members %v and code %s; want it queued for topology without an attempt", s.State, s.Attempt, s.Members, s.Code)
 		}
 	}
 	requireNotStarted()
@@ -328,14 +329,14 @@ func (c *testCluster) startsAllOrNothing() {
 	c.run("gangd", "cancel", string(holders[1]))
 	s := c.awaitState(wide, waitTimeout, gang.Running, gang.Finishing, gang.Succeeded)
 	if s.Attempt != 1 || s.Times.Decided < freed.UnixMilli() || len(s.Members) != 2 || c.leaves(s)[0] != leaves[0] {
-		c.t.Errorf("attempt %d was decided %d ms after GPUs were freed in %s, on %v", s.Attempt, s.Times.Decided-freed.UnixMilli(), leaves[0], s.Members)
+		c.t.Errorf("attempt %d was decided %d ms after GPUs were freed in %s, on %v; want attempt 1 on two nodes of that leaf, after the cancel", s.Attempt, s.Times.Decided-freed.UnixMilli(), leaves[0], s.Members)
 	}
 	c.run("gangd", "cancel", string(holders[2]))
 	c.awaitState(wide, waitTimeout, gang.Succeeded)
 }
 
-func (c *testCluster) serializesFullClusterGangs() {
-	c.shell("sleeping", "sleep 0.5")
+func (c *testCluster) testSerializesFullClusterGangs() {
+	c.registerInlineScript("sleeping", "sleep 0.5")
 	installation := c.installation()
 	for round := range scaled(1, 3) {
 		responses := make(chan httpResult, 2)
@@ -345,9 +346,9 @@ func (c *testCluster) serializesFullClusterGangs() {
 			}()
 		}
 		ids := []gang.ID{c.acceptedID(<-responses), c.acceptedID(<-responses)}
-		c.eventually(waitTimeout, "both succeed", func() string {
+		c.eventually(waitTimeout, "both gangs succeed", func() string {
 			if running := c.runningGangs(installation, ids); len(running) > 1 {
-				c.t.Fatalf("ranks of both live at once")
+				c.t.Fatalf("ranks of both gangs are running at the same time")
 			}
 			for _, id := range ids {
 				if s := c.status(id); s.State != gang.Succeeded {
@@ -361,13 +362,13 @@ func (c *testCluster) serializesFullClusterGangs() {
 			first, second = second, first
 		}
 		if first.Attempt != 1 || second.Attempt != 1 || second.Times.Decided < first.Times.Ended {
-			c.t.Errorf("attempts %d and %d; the second was decided %d ms after the first ended", first.Attempt, second.Attempt, second.Times.Decided-first.Times.Ended)
+			c.t.Errorf("attempts %d and %d; the second was decided %d ms after the first ended; want one attempt each, and no overlap", first.Attempt, second.Attempt, second.Times.Decided-first.Times.Ended)
 		}
 		c.t.Logf("round %d: the second started %d ms after the first ended: %+v", round, second.Times.Started-first.Times.Ended, second.Times)
 	}
 }
 
-// runningGangs returns those of the gangs that have a live rank in their first attempt.
+// runningGangs returns the gangs among ids that have a live rank in their first attempt.
 func (c *testCluster) runningGangs(installation gang.Installation, ids []gang.ID) []gang.ID {
 	owner := map[string]gang.ID{}
 	for _, id := range ids {

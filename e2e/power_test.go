@@ -16,10 +16,10 @@ func (c *testCluster) powerOff(node string) {
 	all := withDescendants(c.processesOf(node))
 	for _, signal := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGKILL} {
 		for _, p := range all {
-			_ = syscall.Kill(p.pid, signal) // it may have exited
+			_ = syscall.Kill(p.pid, signal) // the process may have exited
 		}
 	}
-	c.killNode(node) // for any process that was started meanwhile
+	c.killNode(node) // kills any process that was started meanwhile
 }
 
 func withDescendants(family []process) []process {
@@ -34,8 +34,8 @@ func withDescendants(family []process) []process {
 	return family
 }
 
-// bootScript takes the cluster's directory and a node's name. As after a reboot, the node gets a new boot ID, and the
-// driver's state, which is under /run on a real host, is gone.
+// bootScript boots a simulated node. Its arguments are the cluster's directory and the node's name. As after a
+// reboot, the node gets a new boot ID. It also loses the driver's state, which is under /run on a real host.
 const bootScript = `
 terraform/dev/cluster.sh sweep "$1" "$2"
 rm -rf "$1/$2/state"

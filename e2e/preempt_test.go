@@ -12,39 +12,39 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// protected is how long the gangs of startGangsCluster run before they may be preempted.
-const protected = 2 * time.Second
+// protectedTime is how long the gangs of startGangsCluster run before they may be preempted.
+const protectedTime = 2 * time.Second
 
-// worthPreempting overrides the learned estimate, which may be so short that a gang of a higher tier waits for the
-// victim's warm lanes instead of preempting it.
+// worthPreempting is an attribute that overrides a gang's learned estimate. The learned one may be so short that a
+// gang of a higher tier waits for the victim's warm lanes instead of preempting it.
 const worthPreempting = `estimate = "1h"`
 
 var preemptionScenarios = []scenario{
-	{"an interactive gang starts on a cluster full of background work", (*testCluster).preemptsBackgroundWork},
-	{"a plain program yields before its upload, and resumes from local files", (*testCluster).resumesFromLocalSave},
-	{"an elastic gang shrinks to make room, and both run", (*testCluster).shrinks},
-	{"gangs are moved and reclaimed, and resume", (*testCluster).movesAndReclaims},
-	{"a gang that would run into maintenance waits", (*testCluster).maintenance},
-	{"a gang that is held waits, and gangs change their places", (*testCluster).holdsAndReorders},
+	{"an interactive gang starts on a cluster full of background work", (*testCluster).testPreemptsBackgroundWork},
+	{"a plain program yields before its upload, and resumes from local files", (*testCluster).testResumesFromLocalSave},
+	{"an elastic gang shrinks for a higher tier, and both run", (*testCluster).testShrinks},
+	{"gangs are moved and reclaimed, and resume", (*testCluster).testMovesAndReclaims},
+	{"a gang that would run into maintenance waits", (*testCluster).testMaintenance},
+	{"a held gang waits, and reorder changes the queue", (*testCluster).testHoldsAndReorders},
 }
 
 // explain returns the output of gangd explain -json.
 func (c *testCluster) explain(id gang.ID) ganginfo.Explanation {
 	c.t.Helper()
-	var o ganginfo.Explanation
-	must(c.t, json.Unmarshal([]byte(c.run("gangd", "explain", "-json", string(id))), &o))
-	return o
+	var explanation ganginfo.Explanation
+	must(c.t, json.Unmarshal([]byte(c.run("gangd", "explain", "-json", string(id))), &explanation))
+	return explanation
 }
 
 // awaitPreemptible waits until the gangs have run long enough to be preempted.
 func (c *testCluster) awaitPreemptible(ids ...gang.ID) {
 	c.t.Helper()
-	c.eventually(waitTimeout, "nobody is protected", func() string {
+	c.eventually(waitTimeout, "no gang is protected from preemption", func() string {
 		for _, id := range ids {
-			var o ganginfo.Explanation
-			must(c.t, c.get("/v1/gangs/"+string(id)+"/explain", &o))
-			if o.Protected != 0 {
-				return fmt.Sprintf("%s is, until %s", id, time.UnixMilli(o.Protected))
+			var explanation ganginfo.Explanation
+			must(c.t, c.get("/v1/gangs/"+string(id)+"/explain", &explanation))
+			if explanation.Protected != 0 {
+				return fmt.Sprintf("%s is protected until %s", id, time.UnixMilli(explanation.Protected))
 			}
 		}
 		return ""
@@ -71,10 +71,10 @@ func (c *testCluster) heldGPUs() int {
 	return n
 }
 
-func (c *testCluster) preemptsBackgroundWork() {
+func (c *testCluster) testPreemptsBackgroundWork() {
 	background := make([]gang.ID, 4)
 	for i := range background {
-		file := gangFile(fmt.Sprint("bulk", i), shape(4, 4, `tier = "background"`, `tenant = "bulk"`), paced(1500*time.Millisecond)+slowFirstAttempt(8))
+		file := gangFile(fmt.Sprint("bulk", i), shape(4, 4, `tier = "background"`, `tenant = "bulk"`), pacedParams(1500*time.Millisecond)+slowFirstAttempt(8))
 		background[i] = c.acceptedID(c.post("/v1/gangs", file))
 	}
 	for _, id := range background {
@@ -82,9 +82,9 @@ func (c *testCluster) preemptsBackgroundWork() {
 	}
 	c.awaitPreemptible(background...)
 	submitted := time.Now()
-	id := c.submit(gangFile("draft", shape(8, 8, `tier = "interactive"`, `tenant = "people"`), paced(100*time.Millisecond)))
+	id := c.submit(gangFile("draft", shape(8, 8, `tier = "interactive"`, `tenant = "people"`), pacedParams(100*time.Millisecond)))
 	s := c.awaitState(id, waitTimeout, gang.Running, gang.Finishing, gang.Succeeded)
-	c.t.Logf("the interactive gang runs %s after it was asked for; decided after %d ms", time.Since(submitted).Round(time.Millisecond), s.Times.Decided-s.Accepted)
+	c.t.Logf("the interactive gang runs %s after its submission; decided after %d ms", time.Since(submitted).Round(time.Millisecond), s.Times.Decided-s.Accepted)
 
 	c.eventually(waitTimeout, "shares and nodes agree", func() string { // a gang may start between the two requests
 		sum := c.shares()
@@ -94,26 +94,26 @@ func (c *testCluster) preemptsBackgroundWork() {
 			running += r.Running
 		}
 		return missingUnless(running > 0 && running == sum.Running && sum.Running+sum.Free == sum.Capacity && sum.Capacity == 16 && held <= sum.Running,
-			"tenants run on %d GPUs, %d are said to be running and %d free of %d; nodes show %d held", running, sum.Running, sum.Free, sum.Capacity, held)
+			"tenants run on %d GPUs, shares reports %d running and %d free of %d; nodes show %d held", running, sum.Running, sum.Free, sum.Capacity, held)
 	})
 	stopped := 0
 	for _, low := range background {
-		o := c.explain(low)
-		if len(o.Attempts) == 0 || o.Attempts[0].Why == "" { // a gang that was not preempted may have ended
+		explanation := c.explain(low)
+		if len(explanation.Attempts) == 0 || explanation.Attempts[0].Why == "" { // a gang that was not preempted may have ended
 			continue
 		}
 		stopped++
-		a := o.Attempts[0]
-		if a.Cause != "preempted" || a.For != id || a.LostGPUMillis < 4*protected.Milliseconds() || o.Failures != 0 {
-			c.t.Errorf("%s: %+v, failures %d", low, a, o.Failures)
+		a := explanation.Attempts[0]
+		if a.Cause != "preempted" || a.For != id || a.LostGPUMillis < 4*protectedTime.Milliseconds() || explanation.Failures != 0 {
+			c.t.Errorf("%s has the attempt %+v and %d failures, want a preemption for the interactive gang, with lost work and no failure", low, a, explanation.Failures)
 		}
 		text := c.run("gangd", "explain", string(low))
-		c.contains(text, "preempted, hard", string(id), "GPU-s")
+		c.requireContains(text, "preempted, hard", string(id), "GPU-s")
 		c.t.Logf("gangd explain %s\n%s", low, text)
 		c.requireRecordedPreemption(low, id)
 	}
 	if stopped != 2 {
-		c.t.Errorf("%d gangs of 4 GPUs were stopped for one of 8", stopped)
+		c.t.Errorf("%d gangs of 4 GPUs were stopped for one of 8, want 2", stopped)
 	}
 	for _, each := range append(background, id) {
 		c.awaitState(each, 2*waitTimeout, gang.Succeeded)
@@ -121,19 +121,19 @@ func (c *testCluster) preemptsBackgroundWork() {
 	c.requireChargesMatchUsage()
 }
 
-func (c *testCluster) maintenance() {
-	c.contains(c.run("gangd", "maintenance", "power", "-all", "-from", "1m", "-until", "1h"), "power")
-	id := c.submit(gangFile("long", shape(8, 8, `estimate = "10m"`), paced(50*time.Millisecond)))
-	c.eventually(waitTimeout, "it waits for the window", func() string {
-		if o := c.explain(id); o.Code != client.WaitMaintenance {
-			return fmt.Sprintf("%s, %s: %s", o.State, o.Code, o.Reason)
+func (c *testCluster) testMaintenance() {
+	c.requireContains(c.run("gangd", "maintenance", "power", "-all", "-from", "1m", "-until", "1h"), "power")
+	id := c.submit(gangFile("long", shape(8, 8, `estimate = "10m"`), pacedParams(50*time.Millisecond)))
+	c.eventually(waitTimeout, "the gang waits for the maintenance window", func() string {
+		if explanation := c.explain(id); explanation.Code != client.WaitMaintenance {
+			return fmt.Sprintf("%s, %s: %s", explanation.State, explanation.Code, explanation.Reason)
 		}
 		return ""
 	})
 	text := c.run("gangd", "explain", string(id))
-	c.contains(text, string(client.WaitMaintenance), "power")
+	c.requireContains(text, string(client.WaitMaintenance), "power")
 	c.t.Logf("gangd explain %s\n%s", id, text)
-	c.contains(c.run("gangd", "maintenance", "power", "-delete", "-json"), `"windows": []`)
+	c.requireContains(c.run("gangd", "maintenance", "power", "-delete", "-json"), `"windows": []`)
 	c.awaitState(id, waitTimeout, gang.Succeeded)
 	c.run("gangd", "maintenance", "now", "-node", "client-0", "-until", "1h")
 	c.eventually(waitTimeout, "the node is under maintenance", func() string {
@@ -151,7 +151,7 @@ func (c *testCluster) maintenance() {
 // requireRecordedPreemption requires that a replay of the agent's recording shows the preemption.
 func (c *testCluster) requireRecordedPreemption(stopped, preemptor gang.ID) {
 	c.t.Helper()
-	c.eventually(waitTimeout, "the recording tells of the stop", func() string {
+	c.eventually(waitTimeout, "the recording shows the preemption", func() string {
 		text := c.run("gangd", "sim", "-replay", filepath.Join(c.dir, "gangd-0", "record.jsonl"), "-explain", string(stopped))
 		if !strings.Contains(text, "preempted, hard, for "+string(preemptor)) {
 			return text
@@ -173,37 +173,37 @@ func (c *testCluster) requireChargesMatchUsage() {
 	}
 	for _, r := range c.shares().Tenants {
 		if r.GPUMillis != used[r.Name] || r.Running != 0 {
-			c.t.Errorf("tenant %s was charged %d GPU-ms, its gangs used %d; it runs on %d", r.Name, r.GPUMillis, used[r.Name], r.Running)
+			c.t.Errorf("tenant %s was charged %d GPU-ms, want the %d that its gangs used; it holds %d GPUs, want 0", r.Name, r.GPUMillis, used[r.Name], r.Running)
 		}
 	}
 	c.t.Logf("gangd shares\n%s", c.run("gangd", "shares"))
 }
 
-func (c *testCluster) shrinks() {
-	low := c.submit(gangFile("wide", shape(16, 8, `tier = "background"`, `estimate = "10m"`, `elastic = { "8" = "20m", "16" = "10m" }`), paced(1500*time.Millisecond)+slowFirstAttempt(4)))
+func (c *testCluster) testShrinks() {
+	low := c.submit(gangFile("wide", shape(16, 8, `tier = "background"`, `estimate = "10m"`, `elastic = { "8" = "20m", "16" = "10m" }`), pacedParams(1500*time.Millisecond)+slowFirstAttempt(4)))
 	c.awaitState(low, waitTimeout, gang.Running)
 	c.awaitPreemptible(low)
-	high := c.submit(gangFile("quick", shape(8, 8, `tier = "interactive"`), paced(1500*time.Millisecond)))
+	high := c.submit(gangFile("quick", shape(8, 8, `tier = "interactive"`), pacedParams(1500*time.Millisecond)))
 	c.awaitState(high, waitTimeout, gang.Running)
 	s := c.awaitState(low, waitTimeout, gang.Running)
 	if a := s.Attempts[0]; a.Cause != "resized" || a.For != high || s.Members.GPUs() != 8 {
-		c.t.Errorf("it runs on %v; its first attempt is kept as %+v", s.Members, a)
+		c.t.Errorf("the gang runs on %v after the attempt %+v, want 8 GPUs after a resize for the interactive gang", s.Members, a)
 	}
-	c.contains(c.run("gangd", "explain", string(low)), "resized, hard", string(high))
+	c.requireContains(c.run("gangd", "explain", string(low)), "resized, hard", string(high))
 	c.requireRecordedGPUs(s)
 	for _, id := range []gang.ID{high, low} {
 		c.awaitState(id, 2*waitTimeout, gang.Succeeded)
 	}
 }
 
-func (c *testCluster) holdsAndReorders() {
-	busy := c.submit(gangFile("busy", shape(16, 8), long))
-	one := c.submit(gangFile("one", shape(16, 8), brief))
-	two := c.submit(gangFile("two", shape(16, 8), brief))
+func (c *testCluster) testHoldsAndReorders() {
+	busy := c.submit(gangFile("busy", shape(16, 8), longParams))
+	one := c.submit(gangFile("one", shape(16, 8), briefParams))
+	two := c.submit(gangFile("two", shape(16, 8), briefParams))
 	c.run("gangd", "hold", string(one))
-	three := c.submit(gangFile("three", shape(16, 8), brief))
-	c.contains(c.run("gangd", "reorder", "-before", string(two), string(three)), string(three))
-	c.contains(c.run("gangd", "explain", string(one)), "= "+string(client.WaitHeld))
+	three := c.submit(gangFile("three", shape(16, 8), briefParams))
+	c.requireContains(c.run("gangd", "reorder", "-before", string(two), string(three)), string(three))
+	c.requireContains(c.run("gangd", "explain", string(one)), "= "+string(client.WaitHeld))
 	c.run("gangd", "cancel", string(busy))
 	for _, id := range []gang.ID{three, two} {
 		c.awaitState(id, 2*waitTimeout, gang.Succeeded)
@@ -213,10 +213,10 @@ func (c *testCluster) holdsAndReorders() {
 		c.t.Errorf("%s was moved before %s, and started %d ms after it", three, two, a.Times.Decided-b.Times.Decided)
 	}
 	if s := c.status(one); s.State != gang.Queued {
-		c.t.Errorf("it is held, and %s", s.State)
+		c.t.Errorf("the held gang is %s, want queued", s.State)
 	}
 	if out := c.requireExit(1, "gangd", "hold", string(two)); !strings.Contains(out, gang.ErrNotWaiting.Error()) {
-		c.t.Errorf("hold of one that has ended says %q", out)
+		c.t.Errorf("holding an ended gang printed %q, want ErrNotWaiting", out)
 	}
 	c.run("gangd", "release", string(one))
 	c.awaitState(one, waitTimeout, gang.Succeeded)

@@ -28,8 +28,8 @@ func inPrivateNetwork(t *testing.T) bool {
 	if _, subtests, selected := strings.Cut(flag.Lookup("test.run").Value.String(), "/"); selected {
 		pattern += "/" + subtests
 	}
-	own := slices.DeleteFunc(slices.Clone(os.Args[1:]), func(arg string) bool { return strings.HasPrefix(arg, "-test.") })
-	cmd := exec.Command(os.Args[0], append([]string{"-test.v", "-test.run=" + pattern, "-test.timeout=30m"}, own...)...)
+	customFlags := slices.DeleteFunc(slices.Clone(os.Args[1:]), func(arg string) bool { return strings.HasPrefix(arg, "-test.") })
+	cmd := exec.Command(os.Args[0], append([]string{"-test.v", "-test.run=" + pattern, "-test.timeout=30m"}, customFlags...)...)
 	cmd.Env = append(os.Environ(), privateNetworkVariable+"=1")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
 	out, err := cmd.CombinedOutput()

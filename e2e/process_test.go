@@ -37,7 +37,7 @@ func processes() []process {
 		env, _ := os.ReadFile(d + "/environ")
 		parent := parentOf(d)
 		if parent == 0 {
-			continue // it has just exited, or is init
+			continue // the process has just exited, or is init
 		}
 		out = append(out, process{pid, parent, strings.ReplaceAll(strings.TrimRight(string(cmdline), "\x00"), "\x00", " "), strings.Split(string(env), "\x00")})
 	}
@@ -93,14 +93,14 @@ func (c *testCluster) ranks(s ganginfo.Status) []process {
 	all := c.allRanks()
 	var out []process
 	for _, m := range s.Members {
-		var own []process
+		var memberRanks []process
 		for _, p := range all {
 			if p.getenv("GANGD_LANE") == string(m.Lane) {
-				own = append(own, p)
+				memberRanks = append(memberRanks, p)
 			}
 		}
-		slices.SortFunc(own, func(a, b process) int { return localRank(a) - localRank(b) })
-		out = append(out, own...)
+		slices.SortFunc(memberRanks, func(a, b process) int { return localRank(a) - localRank(b) })
+		out = append(out, memberRanks...)
 	}
 	return out
 }

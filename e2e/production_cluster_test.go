@@ -25,7 +25,7 @@ func (c *testCluster) loadCredentials() {
 	env, err := exec.Command("bash", "-c", `source "$0" && env -0`, filepath.Join(c.dir, "env")).Output()
 	must(c.t, err)
 	c.env = strings.Split(strings.TrimRight(string(env), "\x00"), "\x00")
-	c.gangd = c.getenv("GANGD_ADDR")
+	c.gangdURL = c.getenv("GANGD_ADDR")
 
 	token, err := os.ReadFile(c.getenv("GANGD_TOKEN_FILE"))
 	must(c.t, err)
@@ -67,13 +67,13 @@ func (t tokenTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 func (c *testCluster) stopS3() {
 	c.t.Helper()
 	c.t.Cleanup(c.startS3)
-	c.agent("kill", "s3")
+	c.controlAgent("kill", "s3")
 }
 
 // startS3 starts the S3 server, unless it is running, and waits until it stores objects.
 func (c *testCluster) startS3() {
 	c.t.Helper()
-	c.agent("start", "s3")
+	c.controlAgent("start", "s3")
 	bucket := c.bucket()
 	defer bucket.Close()
 	c.eventually(2*waitTimeout, "S3 accepts writes", func() string {
@@ -107,8 +107,8 @@ func (c *testCluster) bucket() *gocloud.Bucket {
 	return bucket
 }
 
-// objects lists the keys below a folder of the blob store.
-func (c *testCluster) objects(folder string) (keys []string) {
+// objectKeys lists the keys below a folder of the blob store.
+func (c *testCluster) objectKeys(folder string) (keys []string) {
 	c.t.Helper()
 	bucket := c.bucket()
 	defer bucket.Close()

@@ -19,25 +19,25 @@ import (
 // sharedClient is the node of TestProduction with grouping = "shared".
 const sharedClient = "client-3"
 
-// ordinaryJobs runs jobs of another namespace on gangd's GPUs.
-func ordinaryJobs(t *testing.T, c *testCluster) {
+// testOrdinaryJobs runs jobs of another namespace on gangd's GPUs.
+func testOrdinaryJobs(t *testing.T, c *testCluster) {
 	c.restartWithLaneIdle(time.Hour) // so that a lane closes only to yield its GPUs
 	t.Cleanup(func() {
 		c.restartWithLaneIdle(laneIdle)
 		c.cancelAll()
 		c.awaitIdle(laneIdle + waitTimeout)
 	})
-	purgeUngrouped := c.ordinaryGPUJob("ungrouped", "client-0")
-	c.template("neighbour", []string{}, `group "member" {`, constraintBlock("${node.unique.name}", "=", sharedClient)+`group "member" {`)
+	purgeUngrouped := c.startOrdinaryGPUJob("ungrouped", "client-0")
+	c.registerVariant("neighbour", []string{}, `group "member" {`, constraintBlock("${node.unique.name}", "=", sharedClient)+`group "member" {`)
 	runGang := func(gpus int) ganginfo.Status {
-		return c.awaitState(c.submit(withTemplate("neighbour", gangFile("neighbour", shape(gpus, gpus), brief))), waitTimeout, gang.Succeeded)
+		return c.awaitState(c.submit(withTemplate("neighbour", gangFile("neighbour", shape(gpus, gpus), briefParams))), waitTimeout, gang.Succeeded)
 	}
 	runGang(8)
 	if c.node(sharedClient).GPUs[0].Lane == "" {
 		t.Fatal("the gang left no idle lane")
 	}
 
-	purge := c.ordinaryGPUJob("ordinary", sharedClient)
+	purge := c.startOrdinaryGPUJob("ordinary", sharedClient)
 	c.awaitForeignUse(2, 64)
 	c.requireAllocatedGPUs(runGang(4))
 	purge()
@@ -51,14 +51,14 @@ func ordinaryJobs(t *testing.T, c *testCluster) {
 func (c *testCluster) restartWithLaneIdle(idle time.Duration) {
 	for i := range chaosAgents {
 		name := fmt.Sprint("gangd-", i)
-		c.agent("stop", name)
+		c.controlAgent("stop", name)
 		file := filepath.Join(name, "agent.hcl")
 		text, err := os.ReadFile(filepath.Join(c.dir, file))
 		must(c.t, err)
-		c.write(file, regexp.MustCompile(`lane_idle\s*=.*`).ReplaceAllString(string(text), fmt.Sprintf("lane_idle = %q", idle)))
+		c.writeFile(file, regexp.MustCompile(`lane_idle\s*=.*`).ReplaceAllString(string(text), fmt.Sprintf("lane_idle = %q", idle)))
 	}
 	for i := range chaosAgents {
-		c.agent("start", fmt.Sprint("gangd-", i))
+		c.controlAgent("start", fmt.Sprint("gangd-", i))
 	}
 	c.awaitAllReady()
 }
@@ -75,8 +75,8 @@ func (c *testCluster) awaitAllReady() {
 	})
 }
 
-// ordinaryGPUJob registers a job that asks for two "nvidia/gpu" and 64 MiB on one node.
-func (c *testCluster) ordinaryGPUJob(name, node string) (purge func()) {
+// startOrdinaryGPUJob registers a job that requests two "nvidia/gpu" and 64 MiB on one node.
+func (c *testCluster) startOrdinaryGPUJob(name, node string) (purge func()) {
 	task := nomadapi.NewTask("sleep", "raw_exec").SetConfig("command", "sleep").SetConfig("args", []string{"600"}).
 		Require(&nomadapi.Resources{MemoryMB: new(64), Devices: []*nomadapi.RequestedDevice{{Name: "nvidia/gpu", Count: new(uint64(2))}}})
 	job := nomadapi.NewBatchJob(name, name, "global", 50).AddTaskGroup(nomadapi.NewTaskGroup("main", 1).AddTask(task)).
@@ -128,23 +128,23 @@ func (c *testCluster) requireAllocatedGPUs(s ganginfo.Status) {
 	}
 }
 
-// reinstalledInWindow gives a node a new Nomad ID during its maintenance window.
-func reinstalledInWindow(t *testing.T, c *testCluster) {
+// testReinstalledInWindow gives a node a new Nomad ID during its maintenance window.
+func testReinstalledInWindow(t *testing.T, c *testCluster) {
 	const name = "client-2"
 	old := c.nomadNode(name).ID
 	c.run("gangd", "maintenance", "reinstall", "-node", name, "-until", "1h")
 	t.Cleanup(func() {
-		_, _ = c.tryRun("gangd", "maintenance", "reinstall", "-delete") // it is gone unless the test failed
-		c.agent("start", name)
+		_, _ = c.tryRun("gangd", "maintenance", "reinstall", "-delete") // the window is already deleted unless the test failed
+		c.controlAgent("start", name)
 		c.cancelAll()
 		c.awaitIdle(laneIdle + waitTimeout)
 		c.awaitAllReady()
 	})
-	c.agent("stop", name)
+	c.controlAgent("stop", name)
 	must(t, os.RemoveAll(filepath.Join(c.dir, name, "data/client")))
 	_, _, err := c.nomad.Nodes().Purge(old, nil)
 	must(t, err)
-	c.agent("start", name)
+	c.controlAgent("start", name)
 	c.eventually(waitTimeout, "the new node is in the window", func() string {
 		if !slices.ContainsFunc(c.nodes(), func(n client.NodeStatus) bool {
 			return n.Name == name && n.ID != old && n.Plugin != "" && n.State == client.NodeMaintenance
@@ -156,15 +156,15 @@ func reinstalledInWindow(t *testing.T, c *testCluster) {
 	})
 	c.eventually(waitTimeout, "the purged node is gone", func() string {
 		if slices.ContainsFunc(c.nodes(), func(n client.NodeStatus) bool { return n.ID == old }) {
-			return "it is still listed"
+			return "the node is still listed"
 		}
 		return ""
 	})
-	c.scriptTemplate("returning", "true", constraintBlock("${node.unique.name}", "=", name), "")
+	c.registerScriptTemplate("returning", "true", constraintBlock("${node.unique.name}", "=", name), "")
 	id := c.submit(oneGPUOf("returning"))
 	if s := c.status(id); s.Attempt != 0 {
-		t.Errorf("the gang is %s during the window", s.State)
+		t.Errorf("the gang is %s during the window, want no attempt yet", s.State)
 	}
 	c.run("gangd", "maintenance", "reinstall", "-delete")
-	c.succeedsOnNode(id, name)
+	c.requireSucceedsOnNode(id, name)
 }

@@ -15,29 +15,29 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// templatesInProduction covers the template features that depend on Nomad. The cases mostly wait for Nomad, so they
-// run concurrently.
-func templatesInProduction(t *testing.T, c *testCluster) {
+// testTemplatesInProduction covers the template features that depend on Nomad. The cases mostly wait for Nomad, so
+// they run concurrently.
+func testTemplatesInProduction(t *testing.T, c *testCluster) {
 	t.Cleanup(func() {
 		c.cancelAll()
 		c.awaitIdle(laneIdle + waitTimeout)
 	})
 	var cases sync.WaitGroup
 	for name, run := range map[string]func(*testCluster){
-		"unmet constraint": (*testCluster).unmetConstraint,
-		"one node matches": (*testCluster).oneNodeMatches,
-		"host volume":      (*testCluster).mountsHostVolume,
-		"variables":        (*testCluster).readsVariables,
+		"unmet constraint": (*testCluster).testUnmetConstraint,
+		"one node matches": (*testCluster).testOneNodeMatches,
+		"host volume":      (*testCluster).testMountsHostVolume,
+		"variables":        (*testCluster).testReadsVariables,
 	} {
 		cases.Go(func() { t.Run(name, func(t *testing.T) { run(c.with(t)) }) })
 	}
 	cases.Wait()
 }
 
-// scriptTemplate registers a template that runs a shell script, with extra blocks in its group and task.
-func (c *testCluster) scriptTemplate(name, script, group, task string) {
+// registerScriptTemplate registers a template that runs a shell script, with extra blocks in its group and task.
+func (c *testCluster) registerScriptTemplate(name, script, group, task string) {
 	c.t.Helper()
-	c.template(name, []string{"-c", script}, `default     = "gangd-ddim"`, `default     = "sh"`,
+	c.registerVariant(name, []string{"-c", script}, `default     = "gangd-ddim"`, `default     = "sh"`,
 		`processes = "gpu"`, "processes = \"node\"\nprotocol = \"none\"",
 		`task "runner" {`, group+"\ntask \"runner\" {\n"+task)
 }
@@ -46,12 +46,12 @@ func constraintBlock(attribute, operator, value string) string {
 	return fmt.Sprintf("constraint {\nattribute = %q\noperator = %q\nvalue = %q\n}\n", attribute, operator, value)
 }
 
-func oneGPUOf(template string, more ...string) string {
-	return withTemplate(template, gangFile(template, shape(1, 1, more...), ""))
+func oneGPUOf(template string, attributes ...string) string {
+	return withTemplate(template, gangFile(template, shape(1, 1, attributes...), ""))
 }
 
-// succeedsOnNode requires that the gang succeeds on the node, and was never tried elsewhere.
-func (c *testCluster) succeedsOnNode(id gang.ID, node string) {
+// requireSucceedsOnNode requires that the gang succeeds on the node, and was never tried elsewhere.
+func (c *testCluster) requireSucceedsOnNode(id gang.ID, node string) {
 	c.t.Helper()
 	s := c.awaitState(id, waitTimeout, gang.Succeeded)
 	want := c.nomadNode(node).ID
@@ -60,17 +60,17 @@ func (c *testCluster) succeedsOnNode(id gang.ID, node string) {
 	}
 }
 
-func (c *testCluster) unmetConstraint() {
-	c.scriptTemplate("picky", "true", constraintBlock("${meta.disk}", "=", "nvme"), "")
+func (c *testCluster) testUnmetConstraint() {
+	c.registerScriptTemplate("picky", "true", constraintBlock("${meta.disk}", "=", "nvme"), "")
 	var ids []gang.ID
 	for range 10 {
 		ids = append(ids, c.submit(oneGPUOf("picky", `tier = "background"`)))
 	}
-	c.awaitState(c.submit(gangFile("bystander", shape(1, 1, `tier = "interactive"`, `tenant = "other"`), brief)), waitTimeout, gang.Succeeded)
+	c.awaitState(c.submit(gangFile("bystander", shape(1, 1, `tier = "interactive"`, `tenant = "other"`), briefParams)), waitTimeout, gang.Succeeded)
 	c.awaitFindings(true, "template picky's constraint ${meta.disk} = nvme")
 	for _, id := range ids {
 		if s := c.status(id); s.Attempt != 0 || s.Code != client.WaitConstraint || !strings.Contains(s.Reason, "${meta.disk} = nvme") {
-			c.t.Errorf("gang %s had %d attempts, and waits with %s: %s", id, s.Attempt, s.Code, s.Reason)
+			c.t.Errorf("gang %s had %d attempts, and waits with %s, want no attempt and a wait for the constraint: %s", id, s.Attempt, s.Code, s.Reason)
 		}
 	}
 	c.t.Log(c.status(ids[0]).Reason)
@@ -83,26 +83,26 @@ func (c *testCluster) unmetConstraint() {
 		c.run("gangd", "cancel", string(id))
 	}
 	c.run("nomad", "node", "meta", "apply", "-node-id", c.nomadNode("client-1").ID, "disk=nvme")
-	c.succeedsOnNode(ids[0], "client-1")
+	c.requireSucceedsOnNode(ids[0], "client-1")
 	c.awaitFindings(false, "template picky")
 }
 
-func (c *testCluster) oneNodeMatches() {
+func (c *testCluster) testOneNodeMatches() {
 	leaf := constraintBlock("${meta.gangd_leaf}", "=", "leaf-1")
-	c.scriptTemplate("narrow", "true", leaf, constraintBlock("${node.unique.name}", "regexp", "-[02]"))
-	c.succeedsOnNode(c.submit(oneGPUOf("narrow")), "client-2")
+	c.registerScriptTemplate("narrow", "true", leaf, constraintBlock("${node.unique.name}", "regexp", "-[02]"))
+	c.requireSucceedsOnNode(c.submit(oneGPUOf("narrow")), "client-2")
 
 	// A queued gang follows a change of its template.
-	c.scriptTemplate("narrow", "true", leaf, constraintBlock("${attr.nomad.version}", "version", "< 1.0"))
+	c.registerScriptTemplate("narrow", "true", leaf, constraintBlock("${attr.nomad.version}", "version", "< 1.0"))
 	id := c.submit(oneGPUOf("narrow"))
 	c.awaitFindings(true, "template narrow")
-	c.scriptTemplate("narrow", "true", leaf, constraintBlock("${node.unique.name}", "!=", "client-2"))
-	c.succeedsOnNode(id, "client-3")
+	c.registerScriptTemplate("narrow", "true", leaf, constraintBlock("${node.unique.name}", "!=", "client-2"))
+	c.requireSucceedsOnNode(id, "client-3")
 }
 
-func (c *testCluster) mountsHostVolume() {
+func (c *testCluster) testMountsHostVolume() {
 	target := filepath.Join(c.dir, "mounted")
-	c.scriptTemplate("mounting", "echo hello > "+target+"/greeting",
+	c.registerScriptTemplate("mounting", "echo hello > "+target+"/greeting",
 		"volume \"v\" {\ntype = \"host\"\nsource = \"data\"\n}", fmt.Sprintf("volume_mount {\nvolume = \"v\"\ndestination = %q\n}", target))
 	id := c.submit(oneGPUOf("mounting"))
 	c.awaitFindings(true, "add a host_volume block")
@@ -113,20 +113,20 @@ func (c *testCluster) mountsHostVolume() {
 	_, err = c.nomad.ACLPolicies().Upsert(policy, nil)
 	must(c.t, err)
 
-	c.succeedsOnNode(id, "client-0")
+	c.requireSucceedsOnNode(id, "client-0")
 	if text, err := os.ReadFile(filepath.Join(c.nomadNode("client-0").HostVolumes["data"].Path, "greeting")); string(text) != "hello\n" {
-		c.t.Errorf("the volume has %q: %v", text, err)
+		c.t.Errorf("the volume's file has %q (error %v), want \"hello\"", text, err)
 	}
 	c.awaitFindings(false, "template mounting")
 }
 
-// readsVariables checks the error for a template that reads its own variable path, and both alternatives that the
+// testReadsVariables checks the error for a template that reads its own variable path, and both alternatives that the
 // error suggests.
-func (c *testCluster) readsVariables() {
+func (c *testCluster) testReadsVariables() {
 	for name, path := range map[string]string{"secretive": "nomad/jobs/secretive", "communal": "nomad/jobs"} {
 		_, _, err := c.nomad.Variables().Create(&nomadapi.Variable{Path: path, Items: nomadapi.VariableItems{"key": "sesame"}}, nil)
 		must(c.t, err)
-		c.scriptTemplate(name, "grep -q sesame secrets/key", "",
+		c.registerScriptTemplate(name, "grep -q sesame secrets/key", "",
 			fmt.Sprintf("template {\ndestination = \"secrets/key\"\ndata = %q\n}", `{{ with nomadVar "`+path+`" }}{{ .key }}{{ end }}`))
 	}
 	denied := c.submit(oneGPUOf("secretive"))
@@ -139,7 +139,7 @@ func (c *testCluster) readsVariables() {
 	c.awaitFindings(true, "nomad/jobs/secretive")
 
 	c.run("nomad", "acl", "policy", "apply", "-namespace", "ml", "secretive",
-		c.write("secretive.policy.hcl", "namespace \"ml\" {\nvariables {\npath \"nomad/jobs/secretive\" { capabilities = [\"read\"] }\n}\n}\n"))
+		c.writeFile("secretive.policy.hcl", "namespace \"ml\" {\nvariables {\npath \"nomad/jobs/secretive\" { capabilities = [\"read\"] }\n}\n}\n"))
 	c.awaitState(c.submit(oneGPUOf("secretive")), waitTimeout, gang.Succeeded)
 	c.awaitFindings(false, "nomad/jobs/secretive")
 }

@@ -25,7 +25,7 @@ var (
 // route. A new project goes to the store and from there to the node. An unchanged one only goes to the node. The
 // daily upload quota allows four iterations at the default size.
 func BenchmarkProject(b *testing.B) {
-	c := start(b, options{base: 5600, clients: 1, vars: map[string]string{"lane_idle": "5m"}})
+	c := startCluster(b, clusterOptions{basePort: 5600, clients: 1, vars: map[string]string{"lane_idle": "5m"}})
 	c.run("nomad", "job", "run", "-detach", "jobspecs/jobspec/jobspec.nomad.hcl")
 	const toStoreAndNode = `cp -r "$0" "$1/store"; sync -f "$1"; cp -r "$1/store" "$1/node"`
 	const toNode = `tar -cC "$0" . | tar -xC "$1"`

@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/check"
 )
 
-func init() { pytorchParts = append(pytorchParts, part{"check", 0, checksCluster}) }
+func init() { pytorchSubtests = append(pytorchSubtests, subtest{name: "check", run: testClusterCheck}) }
 
 // checkFaults is the directory from which jobspecs/check/testdata/faulty.py reads its faults.
 type checkFaults struct {
@@ -26,7 +26,7 @@ func (c *testCluster) registerCheck() checkFaults {
 	python := filepath.Join(f.dir, "python")
 	script := fmt.Sprintf("#!/bin/sh\nexec %q %q %q \"$@\"\n", torchPython(c.t), filepath.Join(c.root, "jobspecs/check/testdata/faulty.py"), f.dir)
 	must(c.t, os.WriteFile(python, []byte(script), 0o755))
-	c.run("nomad", "job", "run", "-detach", "-var", "python="+python, "-var", "user=", c.write("check.nomad.hcl", c.run("gangd", "check", "-print-template")))
+	c.run("nomad", "job", "run", "-detach", "-var", "python="+python, "-var", "user=", c.writeFile("check.nomad.hcl", c.run("gangd", "check", "-print-template")))
 	return f
 }
 
@@ -57,7 +57,7 @@ func (c *testCluster) check(want []string, args ...string) (report check.Report,
 	return report, output
 }
 
-func checksCluster(t *testing.T, c *testCluster) {
+func testClusterCheck(t *testing.T, c *testCluster) {
 	faults := c.registerCheck()
 	report, output := c.check(nil)
 	for _, n := range report.Nodes {

@@ -12,14 +12,14 @@ import (
 )
 
 func init() {
-	pytorchParts = append(pytorchParts, part{"pause and retention", 0, pauseAndRetention})
+	pytorchSubtests = append(pytorchSubtests, subtest{name: "pause and retention", run: testPauseAndRetention})
 }
 
-// pauseAndRetention tests retained checkpoints, while another gang's runner pauses for 45 s.
-func pauseAndRetention(t *testing.T, c *testCluster) {
+// testPauseAndRetention tests retained checkpoints, while another gang's runner pauses for 45 s.
+func testPauseAndRetention(t *testing.T, c *testCluster) {
 	const timeout = 3 * time.Minute
 	t.Cleanup(c.cancelAll)
-	c.template("pausing", []string{"PYTHONPATH=" + c.gangrunSources(), torchPython(t), "-B", filepath.Join(c.root, "e2e/testdata/pausing_runner.py")},
+	c.registerVariant("pausing", []string{"PYTHONPATH=" + c.gangrunSources(), torchPython(t), "-B", filepath.Join(c.root, "e2e/testdata/pausing_runner.py")},
 		"var.command", `"/usr/bin/env"`)
 	for _, tenant := range []string{"owner", "stranger"} {
 		c.run("gangd", "token", "create", "-tenant", tenant, "-out", filepath.Join(c.dir, tenant))
@@ -34,11 +34,11 @@ func pauseAndRetention(t *testing.T, c *testCluster) {
 	// These gangs can finish only by resuming, which skips the pause.
 	failed := c.awaitState(submit(c.pausingGang("limited", 2, time.Hour, "max_run = \"20s\"\ncheckpoint {}")), timeout, gang.Failed)
 	if len(failed.Saved) == 0 || failed.RetainedUntil != 0 {
-		t.Fatalf("after max_run: checkpoints %v retained until %d (%s)", failed.Saved, failed.RetainedUntil, failed.Why)
+		t.Fatalf("after max_run: checkpoints %v retained until %d (%s), want checkpoints without an expiry", failed.Saved, failed.RetainedUntil, failed.Why)
 	}
 	resume := c.pausingGang("resumed", 2, time.Hour, fmt.Sprintf("checkpoint { resume_from = %q }", failed.ID))
 	if out, err := c.runWithToken("stranger", "submit", "-detach", resume); err == nil || !strings.Contains(out, "resume_from") {
-		t.Errorf("resume by another tenant: %v\n%s", err, out)
+		t.Errorf("resume by another tenant: got %v, want a refusal of resume_from\n%s", err, out)
 	}
 	resumed := c.awaitState(submit(resume), timeout, gang.Succeeded)
 
@@ -49,7 +49,7 @@ func pauseAndRetention(t *testing.T, c *testCluster) {
 	}
 	refused := c.awaitState(submit(resume), timeout, gang.Failed)
 	if refused.Attempt != len(failed.Saved)+1 || refused.Failures != 0 { // the last attempt finds no checkpoint left
-		t.Errorf("%d damaged checkpoints took %d attempts and %d retries", len(failed.Saved), refused.Attempt, refused.Failures)
+		t.Errorf("%d damaged checkpoints took %d attempts and %d retries, want one attempt more than checkpoints, and no retry", len(failed.Saved), refused.Attempt, refused.Failures)
 	}
 	out, err := c.runWithToken("owner", "explain", string(refused.ID))
 	if err != nil || refused.CheckpointError == "" || !strings.Contains(out, refused.CheckpointError) {
@@ -68,5 +68,5 @@ func pauseAndRetention(t *testing.T, c *testCluster) {
 
 // pausingGang writes a gang file for testdata/pausing_runner.py and returns its path.
 func (c *testCluster) pausingGang(name string, nodes int, pause time.Duration, attributes string) string {
-	return c.write(name+".hcl", withTemplate("pausing", gangFile(name, shape(nodes, 1, attributes), fmt.Sprint("pause = ", pause.Seconds()))))
+	return c.writeFile(name+".hcl", withTemplate("pausing", gangFile(name, shape(nodes, 1, attributes), fmt.Sprint("pause = ", pause.Seconds()))))
 }

@@ -27,9 +27,9 @@ func (c *testCluster) breakGPU(s ganginfo.Status) string {
 	return uuid
 }
 
-// corruptWan breaks a GPU of a gang that has resumed from a checkpoint, and has saved another since. Cancelling the
-// spare gang frees a replacement GPU.
-func (c *testCluster) corruptWan(want wanReference, before ganginfo.Status, spare gang.ID) {
+// testWanCorruption breaks a GPU of a gang that has resumed from a checkpoint, and has saved another since.
+// Cancelling the spare gang frees a replacement GPU.
+func (c *testCluster) testWanCorruption(want wanReference, before ganginfo.Status, spare gang.ID) {
 	uuid := c.breakGPU(before)
 	c.run("gangd", "cancel", string(spare))
 	s := c.awaitState(before.ID, wanTimeout, gang.Succeeded)
@@ -50,14 +50,14 @@ func (c *testCluster) corruptWan(want wanReference, before ganginfo.Status, spar
 	c.run("gangd", "quarantine", "-end", uuid)
 }
 
-// reportsCorruptWan checks the default behavior on CUDA: the fault is only reported.
-func (c *testCluster) reportsCorruptWan(model string, steps int) {
+// testReportsWanCorruption checks the default behavior on CUDA: the fault is only reported.
+func (c *testCluster) testReportsWanCorruption(model string, steps int) {
 	c.registerFaultyWan(model, `GANGRUN_VERIFY="report"`)
-	before := c.wanCheckpointed(steps)
+	before := c.startCheckpointedWan(steps)
 	c.breakGPU(before)
 	s := c.awaitState(before.ID, wanTimeout, gang.Succeeded)
 	if out := c.run("gangd", "quarantine", "-json"); s.Attempt != 1 || !strings.Contains(out, `"gpus": []`) {
-		c.t.Errorf("the gang needed %d attempts; quarantine: %s", s.Attempt, out)
+		c.t.Errorf("the gang needed %d attempts, want one attempt and an empty quarantine: %s", s.Attempt, out)
 	}
 	c.eventually(waitTimeout, "the gang's log names the rank", func() string {
 		if log := c.run("gangd", "logs", string(s.ID)); !strings.Contains(log, "rank 2 is wrong") {

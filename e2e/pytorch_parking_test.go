@@ -12,20 +12,20 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-func init() { pytorchParts = append(pytorchParts, part{"parking", 0, parking}) }
+func init() { pytorchSubtests = append(pytorchSubtests, subtest{name: "parking", run: testParking}) }
 
-// parking leaves one GPU free on each node, so that all gangs must share the same two lanes.
-func parking(t *testing.T, c *testCluster) {
+// testParking leaves one GPU free on each node, so that all gangs must share the same two lanes.
+func testParking(t *testing.T, c *testCluster) {
 	c.occupyGPUs(14, 7)
-	t.Run("eviction", func(t *testing.T) { c.with(t).evictsByValue() })
-	t.Run("three Wan models", func(t *testing.T) { c.with(t).alternatesWanModels() })
+	t.Run("eviction", func(t *testing.T) { c.with(t).testEvictsByValue() })
+	t.Run("three Wan models", func(t *testing.T) { c.with(t).testAlternatesWanModels() })
 }
 
 // sharedLanes runs gangs of one template, and requires all of them to use the first one's lanes.
 type sharedLanes struct {
 	*testCluster
 	templateName string
-	first        []gang.LaneID
+	firstLanes   []gang.LaneID
 	gangs        []gang.ID
 }
 
@@ -36,16 +36,16 @@ func (l *sharedLanes) start(model, params string, attributes ...string) gang.ID 
 	return id
 }
 
-func (l *sharedLanes) finish(id gang.ID, attempt int) ganginfo.Status {
+func (l *sharedLanes) requireSuccess(id gang.ID, attempt int) ganginfo.Status {
 	l.t.Helper()
 	s := l.awaitState(id, wanTimeout, gang.Succeeded)
 	lanes := []gang.LaneID{s.Members[0].Lane, s.Members[1].Lane}
 	slices.Sort(lanes)
-	if l.first == nil {
-		l.first = lanes
+	if l.firstLanes == nil {
+		l.firstLanes = lanes
 	}
-	if s.Attempt != attempt || !slices.Equal(lanes, l.first) {
-		l.t.Fatalf("%s ended in attempt %d on %v, want attempt %d on %v: %+v", id, s.Attempt, lanes, attempt, l.first, s.Attempts)
+	if s.Attempt != attempt || !slices.Equal(lanes, l.firstLanes) {
+		l.t.Fatalf("%s ended in attempt %d on %v, want attempt %d on %v: %+v", id, s.Attempt, lanes, attempt, l.firstLanes, s.Attempts)
 	}
 	return s
 }
@@ -75,38 +75,39 @@ func (l *sharedLanes) awaitModels(active string, parked ...string) {
 	})
 }
 
-// evictsByValue gives each lane a budget for two models, and a memory limit that three would exceed.
-func (c *testCluster) evictsByValue() {
-	c.template("two-of-three", []string{"-model-mib", "128", "-fail-wake", "unwakeable"},
+// testEvictsByValue gives each lane a budget for two models, and a memory limit that three would exceed. The lane
+// must keep the model that was used most often.
+func (c *testCluster) testEvictsByValue() {
+	c.registerVariant("two-of-three", []string{"-model-mib", "128", "-fail-wake", "unwakeable"},
 		`memory = 2048 + var.park_mib`, `memory = 380`, `default     = 0`, `default = 270`)
 	l := &sharedLanes{testCluster: c, templateName: "two-of-three"}
 	for _, model := range []string{"popular", "popular", "popular", "popular", "rare", "new"} {
-		l.finish(l.start(model, brief), 1)
+		l.requireSuccess(l.start(model, briefParams), 1)
 	}
 	l.awaitModels("new", "popular") // although "rare" was used more recently
 	for _, model := range []string{"unwakeable", "popular", "unwakeable"} {
-		l.finish(l.start(model, brief, "infra_retries = 0"), 1)
+		l.requireSuccess(l.start(model, briefParams, "infra_retries = 0"), 1)
 	}
 }
 
 var wanLoad = regexp.MustCompile(`loaded \S*/([0-9a-f]{64})\S* into RAM`)
 
-// alternatesWanModels runs the shipped runner and template at their default settings.
-func (c *testCluster) alternatesWanModels() {
+// testAlternatesWanModels runs the shipped runner and template at their default settings.
+func (c *testCluster) testAlternatesWanModels() {
 	models := c.pushWanModels("ant", "bee", "cat")
 	c.registerWan("/only/in/the/registry")
 	params := func(steps int) string { return fmt.Sprintf("width = 48\nheight = 48\nframes = 9\nsteps = %d", steps) }
 	l := &sharedLanes{testCluster: c, templateName: "diffusers"}
-	videos := make(map[string]string) // hash by model
+	videos := make(map[string]string) // the video's hash, keyed by model name
 	check := func(model string, s ganginfo.Status) {
 		if want, seen := videos[model]; seen && s.Artifact.SHA256 != want {
-			c.t.Errorf("gang %s made another video than the first of model %s", s.ID, model)
+			c.t.Errorf("gang %s produced a different video than the first gang of model %s", s.ID, model)
 		}
 		videos[model] = s.Artifact.SHA256
 	}
 	var firstStep []int64
 	for i := range 12 {
-		s := l.finish(l.start(models[i%3], params(2), `reuse = "any"`), 1)
+		s := l.requireSuccess(l.start(models[i%3], params(2), `reuse = "any"`), 1)
 		check(models[i%3], s)
 		firstStep = append(firstStep, s.Times.Stepped-s.Accepted)
 	}
@@ -118,15 +119,15 @@ func (c *testCluster) alternatesWanModels() {
 	c.t.Log(c.run("gangd", "status"))
 
 	victim := l.start("ant", params(5000), `reuse = "any"`, `tier = "background"`, `estimate = "1h"`, "checkpoint {}")
-	c.wanSavedIn(victim, 1)
-	check("bee", l.finish(l.start("bee", params(2), `reuse = "any"`, `tier = "interactive"`), 1))
-	if s := c.wanSavedIn(victim, 2); s.Attempts[0].SavedStep == 0 {
+	c.awaitWanCheckpoint(victim, 1)
+	check("bee", l.requireSuccess(l.start("bee", params(2), `reuse = "any"`, `tier = "interactive"`), 1))
+	if s := c.awaitWanCheckpoint(victim, 2); s.Attempts[0].SavedStep == 0 {
 		c.t.Errorf("the victim did not resume: %+v", s.Attempts)
 	}
 	c.run("gangd", "cancel", string(victim))
 	c.awaitState(victim, waitTimeout, gang.Cancelled)
 
-	reads := make(map[string]int) // by version
+	reads := make(map[string]int) // the number of loads, keyed by model version
 	for _, id := range l.gangs {
 		for _, match := range wanLoad.FindAllStringSubmatch(c.run("gangd", "logs", string(id)), -1) {
 			reads[match[1]]++
@@ -139,14 +140,14 @@ func (c *testCluster) alternatesWanModels() {
 	// The reference is a new process that parks nothing. Each one has to import PyTorch, which is slow.
 	for _, model := range models[scaled(2, 0):] {
 		fresh := &sharedLanes{testCluster: c, templateName: "diffusers"}
-		check(model, fresh.finish(fresh.start(model, params(2), `reuse = "never"`), 1))
+		check(model, fresh.requireSuccess(fresh.start(model, params(2), `reuse = "never"`), 1))
 	}
 }
 
 // pushWanModels pushes a tiny Wan model with different weights under each name.
 func (c *testCluster) pushWanModels(names ...string) []string {
 	dir := tinyWanModel(c.t.(*testing.T))
-	retrainWan(c.t.(*testing.T), dir) // wanRollout needs this version to be new to the registry
+	retrainWan(c.t.(*testing.T), dir) // skip this version, because testWanRollout needs it to be new to the registry
 	for _, name := range names {
 		retrainWan(c.t.(*testing.T), dir)
 		c.run("gangd", "model", "push", name, dir)

@@ -8,7 +8,9 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func init() { pytorchParts = append(pytorchParts, part{"check required", 0, requiresCheck}) }
+func init() {
+	pytorchSubtests = append(pytorchSubtests, subtest{name: "check required", run: testRequiredCheck})
+}
 
 // awaitGPU waits until a GPU is out of service for a reason that contains the phrase, or until it is healthy if the
 // phrase is "".
@@ -16,13 +18,13 @@ func (c *testCluster) awaitGPU(node string, index int, phrase string) {
 	c.t.Helper()
 	c.eventually(2*waitTimeout, fmt.Sprintf("GPU %d of %s has the reason %q", index, node, phrase), func() string {
 		if g := c.node(node).GPUs[index]; g.Healthy != (phrase == "") || !strings.Contains(g.Reason, phrase) {
-			return fmt.Sprintf("it is %+v", g)
+			return fmt.Sprintf("the GPU is %+v", g)
 		}
 		return ""
 	})
 }
 
-func requiresCheck(t *testing.T, c *testCluster) {
+func testRequiredCheck(t *testing.T, c *testCluster) {
 	const node, index = "client-1", 3
 	faults := c.registerCheck()
 	configure := c.extraAgentConfig()
@@ -32,8 +34,8 @@ func requiresCheck(t *testing.T, c *testCluster) {
 
 	repair := faults.inject("wrong", uuid)
 	c.injectGPUFault(node, "xid 119 gpu 3", index)
-	id := c.submit(gangFile("whole-node", shape(8, 8, fmt.Sprintf("nodes = [%q]", node)), brief))
-	c.fault(node, "recover gpu 3")
+	id := c.submit(gangFile("whole-node", shape(8, 8, fmt.Sprintf("nodes = [%q]", node)), briefParams))
+	c.appendGPUFault(node, "recover gpu 3")
 	c.awaitFindings(true, "GPUs [3] have not passed the required check", uuid+": bfloat16 matmul")
 	if s := c.status(id); s.State != gang.Queued || s.Attempt > 0 {
 		t.Fatalf("before the GPU has passed, the gang is %s in attempt %d", s.State, s.Attempt)

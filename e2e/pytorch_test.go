@@ -13,9 +13,9 @@ import (
 
 var pytorchPort = flag.Int("pytorch.port", 6600, "first of the 200 ports of TestPyTorch's cluster")
 
-// pytorchParts are the subtests of TestPyTorch. Each file appends its own in an init function.
-// They run one at a time in the order of their names, and must leave no gang running.
-var pytorchParts []part
+// pytorchSubtests are the subtests of TestPyTorch. Each file appends its own in an init function. They run one at a
+// time in the order of their names, and must leave no gang running.
+var pytorchSubtests []subtest
 
 // TestPyTorch runs real PyTorch programs on the CPU, on two nodes of eight simulated GPUs, with
 // authentication, warm lanes and default timeouts. Only the minimum run time before a preemption
@@ -25,11 +25,11 @@ func TestPyTorch(t *testing.T) {
 	torchPython(t)
 	videos, err := filepath.Abs("../jobspecs/diffusers/tiny.videos.hcl")
 	must(t, err)
-	c := start(t, options{base: *pytorchPort, clients: 2, vars: map[string]string{
+	c := startCluster(t, clusterOptions{basePort: *pytorchPort, clients: 2, vars: map[string]string{
 		"auth": "true", "lane_idle": "5m", "protected": "1s", "videos": videos,
 	}})
-	slices.SortFunc(pytorchParts, func(a, b part) int { return cmp.Compare(a.name, b.name) })
-	c.runParts(t, pytorchParts...)
+	slices.SortFunc(pytorchSubtests, func(a, b subtest) int { return cmp.Compare(a.name, b.name) })
+	c.runSubtests(t, pytorchSubtests...)
 }
 
 // torchPython returns the path of an interpreter with PyTorch, Lightning and diffusers.

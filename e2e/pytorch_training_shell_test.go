@@ -12,21 +12,21 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// shellCases need neither PyTorch nor a preemption.
+// shellCases are the cases of testTraining that need neither PyTorch nor a preemption.
 var shellCases = map[string]func(trainingCase){
-	"default checkpoints do not disturb": trainingCase.runsToItsEnd,
-	"handler saves and exits 0":          trainingCase.resumesAfterExit,
-	"program saves on its own":           trainingCase.savesWithoutSignal,
-	"SIGTERM on cancel":                  trainingCase.terminatesOnCancel,
-	"max_run retains a checkpoint":       trainingCase.resumesAfterMaxRun,
-	"environment and output directory":   trainingCase.getsItsEnvironment,
-	"bad input fails once":               trainingCase.failsOnce,
-	"explain names the missing handler":  trainingCase.explainsMissingHandler,
+	"default checkpoints do not disturb": trainingCase.testRunsToItsEnd,
+	"handler saves and exits 0":          trainingCase.testResumesAfterExit,
+	"program saves on its own":           trainingCase.testSavesWithoutSignal,
+	"SIGTERM on cancel":                  trainingCase.testTerminatesOnCancel,
+	"max_run retains a checkpoint":       trainingCase.testResumesAfterMaxRun,
+	"environment and output directory":   trainingCase.testEnvironment,
+	"bad input fails once":               trainingCase.testBadInputFailsOnce,
+	"explain names the missing handler":  trainingCase.testExplainsMissingHandler,
 }
 
-// shellTemplate registers a script, which runs unprivileged. It returns the directory $SHARED,
+// registerShellTemplate registers a template that runs a script unprivileged. It returns the directory $SHARED,
 // through which the test and the script communicate.
-func (c *testCluster) shellTemplate(name, script, config string, args ...string) string {
+func (c *testCluster) registerShellTemplate(name, script, config string, args ...string) string {
 	shared, err := os.MkdirTemp("", "gangd-training")
 	must(c.t, err)
 	c.t.Cleanup(func() { os.RemoveAll(shared) })
@@ -37,7 +37,7 @@ func (c *testCluster) shellTemplate(name, script, config string, args ...string)
 		must(c.t, os.Chmod(filepath.Dir(c.dir), 0o711))
 		driver += "\nuser = \"nobody\""
 	}
-	c.template(name, []string{}, `driver = "gang"`, driver, "= var.command", `= "/bin/sh"`, "memory = 2048", "memory = 128",
+	c.registerVariant(name, []string{}, `driver = "gang"`, driver, "= var.command", `= "/bin/sh"`, "memory = 2048", "memory = 128",
 		"= var.args", fmt.Sprintf("= [\"%s\"]\nprotocol = \"none\"\nenv {\nSHARED = %q\n}\n%s",
 			strings.Join(append([]string{shared + "/script"}, args...), `", "`), shared, config))
 	return shared
@@ -61,7 +61,7 @@ const (
 	secondAttempt   = `[ $GANGD_ATTEMPT -gt 1 ]`
 )
 
-// awaitMarks waits until both ranks have created their file.
+// awaitMarks waits until ranks 0 and 1 have each created the file MARK-RANK in the shared directory.
 func (c trainingCase) awaitMarks(id gang.ID, shared, mark string) {
 	c.t.Helper()
 	c.await(id, "the files "+mark, func(ganginfo.Status) bool {
@@ -70,10 +70,10 @@ func (c trainingCase) awaitMarks(id gang.ID, shared, mark string) {
 	})
 }
 
-// resumedFromLastSave checks that the gang succeeds, with each rank starting from what it saved last.
-func (c trainingCase) resumedFromLastSave(id gang.ID, shared string) {
+// requireResumedFromLastSave checks that the gang succeeds, with each rank starting from what it saved last.
+func (c trainingCase) requireResumedFromLastSave(id gang.ID, shared string) {
 	c.t.Helper()
-	output := c.output(id)
+	output := c.awaitOutput(id)
 	for _, rank := range []string{"0", "1"} {
 		saved, err := os.ReadFile(filepath.Join(shared, "saved-"+rank))
 		must(c.t, err)
@@ -83,16 +83,16 @@ func (c trainingCase) resumedFromLastSave(id gang.ID, shared string) {
 	}
 }
 
-func (c trainingCase) savesOnSIGTERM() {
-	shared := c.shellTemplate("train-term", countingScript(`trap 'save; exit 143' TERM`, secondAttempt), "")
+func (c trainingCase) testSavesOnSIGTERM() {
+	shared := c.registerShellTemplate("train-term", countingScript(`trap 'save; exit 143' TERM`, secondAttempt), "")
 	id := c.submitTraining("train-term", 2, "background", "checkpoint {}")
 	c.awaitMarks(id, shared, "up")
 	c.preempt()
-	c.resumedFromLastSave(id, shared)
+	c.requireResumedFromLastSave(id, shared)
 }
 
-func (c trainingCase) terminatesOnPreemption() {
-	shared := c.shellTemplate("train-preempt", countingScript(survivesSIGTERM, secondAttempt), "")
+func (c trainingCase) testTerminatesOnPreemption() {
+	shared := c.registerShellTemplate("train-preempt", countingScript(survivesSIGTERM, secondAttempt), "")
 	id := c.submitTraining("train-preempt", 2, "background", "")
 	c.awaitMarks(id, shared, "up")
 	c.preempt()
@@ -100,8 +100,8 @@ func (c trainingCase) terminatesOnPreemption() {
 	c.awaitMarks(id, shared, "term")
 }
 
-func (c trainingCase) terminatesOnCancel() {
-	shared := c.shellTemplate("train-cancel", countingScript(survivesSIGTERM, "false"), "")
+func (c trainingCase) testTerminatesOnCancel() {
+	shared := c.registerShellTemplate("train-cancel", countingScript(survivesSIGTERM, "false"), "")
 	id := c.submitTraining("train-cancel", 2, "background", "")
 	c.awaitMarks(id, shared, "up")
 	c.run("gangd", "cancel", string(id))
@@ -109,25 +109,25 @@ func (c trainingCase) terminatesOnCancel() {
 	c.awaitMarks(id, shared, "term")
 }
 
-func (c trainingCase) runsToItsEnd() {
+func (c trainingCase) testRunsToItsEnd() {
 	// The program keeps working long enough that its exit cannot be mistaken for a response to the signal.
-	shared := c.shellTemplate("train-default", countingScript("trap save USR1", "[ -e $SHARED/finish ] && sleep 11"), "")
+	shared := c.registerShellTemplate("train-default", countingScript("trap save USR1", "[ -e $SHARED/finish ] && sleep 11"), "")
 	id := c.submitTraining("train-default", 2, "background", "checkpoint {}")
 	c.await(id, "a checkpoint", hasCheckpoint)
 	must(c.t, os.WriteFile(filepath.Join(shared, "finish"), nil, 0o644))
 	if s := c.awaitOutcome(id, gang.Succeeded); s.Attempt != 1 {
-		c.t.Errorf("attempts: %+v", s.Attempts)
+		c.t.Errorf("got attempts %+v, want one", s.Attempts)
 	}
 }
 
-func (c trainingCase) resumesAfterExit() {
+func (c trainingCase) testResumesAfterExit() {
 	// Rank 1 has no handler yet when the first signal is due.
 	const traps = `until [ $RANK = 0 ] || [ -e $SHARED/loaded ]; do sleep 0.5; done; trap 'save; exit 0' USR2`
-	shared := c.shellTemplate("train-exit", countingScript(traps, "[ $GANGD_ATTEMPT -ge 3 ]"), `checkpoint_signal = "SIGUSR2"`)
+	shared := c.registerShellTemplate("train-exit", countingScript(traps, "[ $GANGD_ATTEMPT -ge 3 ]"), `checkpoint_signal = "SIGUSR2"`)
 	id := c.submitTraining("train-exit", 2, "background", "infra_retries = 0\ncheckpoint { every = \"2s\" }")
 	c.await(id, "a report of the missing handler", func(s ganginfo.Status) bool { return s.CheckpointError != "" })
 	must(c.t, os.WriteFile(filepath.Join(shared, "loaded"), nil, 0o644))
-	c.resumedFromLastSave(id, shared)
+	c.requireResumedFromLastSave(id, shared)
 	for _, attempt := range c.status(id).Attempts[:2] {
 		if attempt.Cause != "checkpoint_exit" || attempt.Mode != "graceful" {
 			c.t.Errorf("want an exit with a checkpoint: %+v", attempt)
@@ -135,8 +135,8 @@ func (c trainingCase) resumesAfterExit() {
 	}
 }
 
-func (c trainingCase) savesWithoutSignal() {
-	shared := c.shellTemplate("train-unasked", `
+func (c trainingCase) testSavesWithoutSignal() {
+	shared := c.registerShellTemplate("train-unasked", `
 		cd $GANGD_CHECKPOINT_DIR
 		[ $GANGD_ATTEMPT = 1 ] || exec cp latest/model $GANGD_OUTPUT_DIR/model-$RANK
 		[ $RANK = 0 ] && mkdir step-7 && echo weights > step-7/model && ln -s $PWD/step-7 latest
@@ -145,16 +145,16 @@ func (c trainingCase) savesWithoutSignal() {
 	id := c.submitTraining("train-unasked", 4, "background", `checkpoint { every = "1s" }`)
 	c.await(id, "a checkpoint", hasCheckpoint)
 	must(c.t, os.WriteFile(filepath.Join(shared, "crash"), nil, 0o644))
-	output := c.output(id)
+	output := c.awaitOutput(id)
 	for rank := range 4 {
 		if got := output("model-" + strconv.Itoa(rank)); got != "weights" {
-			c.t.Errorf("rank %d restored %q", rank, got)
+			c.t.Errorf("rank %d restored %q, want \"weights\"", rank, got)
 		}
 	}
 }
 
-func (c trainingCase) resumesAfterMaxRun() {
-	shared := c.shellTemplate("train-limit", countingScript("trap save USR1\n"+survivesSIGTERM, `[ "$GANGD_PARAM_finish" ]`), "")
+func (c trainingCase) testResumesAfterMaxRun() {
+	shared := c.registerShellTemplate("train-limit", countingScript("trap save USR1\n"+survivesSIGTERM, `[ "$GANGD_PARAM_finish" ]`), "")
 	id := c.submitTraining("train-limit", 2, "background", "max_run = \"5s\"\ncheckpoint {}")
 	c.awaitOutcome(id, gang.Failed)
 	c.awaitMarks(id, shared, "term")
@@ -165,16 +165,16 @@ func (c trainingCase) resumesAfterMaxRun() {
 			c.t.Errorf("rank %s saved %s, and the download has %s", rank, want, got)
 		}
 	}
-	c.resumedFromLastSave(c.submitTraining("train-limit", 2, "background", fmt.Sprintf("params = { finish = true }\ncheckpoint { resume_from = %q }", id)), shared)
+	c.requireResumedFromLastSave(c.submitTraining("train-limit", 2, "background", fmt.Sprintf("params = { finish = true }\ncheckpoint { resume_from = %q }", id)), shared)
 }
 
-func (c trainingCase) getsItsEnvironment() {
-	c.shellTemplate("train-env", `set -e
+func (c trainingCase) testEnvironment() {
+	c.registerShellTemplate("train-env", `set -e
 		[ -w "$HOME" ]; [ "$USER" = "$(id -un)" ]; [ "$1" = "$MASTER_PORT" ]
 		mkdir -p $GANGD_OUTPUT_DIR/env
 		ARGUMENT=$2 env > $GANGD_OUTPUT_DIR/env/$RANK`, "", "${MASTER_PORT}", "--note=${GANGD_PARAM_note}")
 	id := c.submitTraining("train-env", 4, "background", `params = { lr = 0.5, note = "two words" }`)
-	variables := strings.Split(c.output(id)("env/3"), "\n")
+	variables := strings.Split(c.awaitOutput(id)("env/3"), "\n")
 	for _, want := range []string{
 		"RANK=3", "WORLD_SIZE=4", "LOCAL_RANK=1", "LOCAL_WORLD_SIZE=2", "GROUP_RANK=1", "GROUP_WORLD_SIZE=2",
 		"ROLE_NAME=default", "ROLE_RANK=3", "ROLE_WORLD_SIZE=4", "TORCHELASTIC_RUN_ID=" + string(id), "TORCHELASTIC_RESTART_COUNT=0",
@@ -187,8 +187,8 @@ func (c trainingCase) getsItsEnvironment() {
 	}
 }
 
-func (c trainingCase) failsOnce() {
-	c.shellTemplate("train-param", `echo $1`, "", "${GANGD_PARAM_name}")
+func (c trainingCase) testBadInputFailsOnce() {
+	c.registerShellTemplate("train-param", `echo $1`, "", "${GANGD_PARAM_name}")
 	s := c.awaitOutcome(c.submitTraining("train-param", 2, "background", ""), gang.Failed)
 	c.t.Log(s.Why)
 	if s.Attempt != 1 || !strings.Contains(s.Why, "bad_input") {
@@ -196,8 +196,8 @@ func (c trainingCase) failsOnce() {
 	}
 }
 
-func (c trainingCase) explainsMissingHandler() {
-	shared := c.shellTemplate("train-unhandled", countingScript("", "[ -e $SHARED/finish ]"), "")
+func (c trainingCase) testExplainsMissingHandler() {
+	shared := c.registerShellTemplate("train-unhandled", countingScript("", "[ -e $SHARED/finish ]"), "")
 	id := c.submitTraining("train-unhandled", 2, "background", `checkpoint { every = "2s" }`)
 	c.awaitState(id, trainingTimeout, gang.Running)
 	c.run("gangd", "pause", "-detach", string(id))

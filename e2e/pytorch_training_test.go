@@ -14,22 +14,22 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-func init() { pytorchParts = append(pytorchParts, part{"training", 0, training}) }
+func init() { pytorchSubtests = append(pytorchSubtests, subtest{name: "training", run: testTraining}) }
 
 // trainingTimeout allows for many PyTorch processes starting on few cores.
 const trainingTimeout = 8 * time.Minute
 
-// trainingCase is one of the concurrent subtests of training.
+// trainingCase is one of the concurrent subtests of testTraining.
 type trainingCase struct {
 	*testCluster
 	// preempt blocks until a single gang has preempted the gangs of all cases.
 	preempt func()
 }
 
-// training runs programs with protocol "none". They mostly sleep, so they run concurrently: first the cases that are
-// preempted, which fit into the cluster together, and then the others.
-func training(t *testing.T, c *testCluster) {
-	c.shellTemplate("train-urgent", "true", "")
+// testTraining runs programs with protocol "none". They mostly sleep, so they run concurrently: first the cases that
+// are preempted, which fit into the cluster together, and then the others.
+func testTraining(t *testing.T, c *testCluster) {
+	c.registerShellTemplate("train-urgent", "true", "")
 	var ready, done sync.WaitGroup
 	preempted := make(chan struct{})
 	defer done.Wait()
@@ -42,13 +42,15 @@ func training(t *testing.T, c *testCluster) {
 		})
 	}
 	cases := map[string]func(trainingCase){
-		"DDP with torchrun and a file per rank": func(c trainingCase) { c.finetunes("torchrun", 4, "ddp", "per-rank", "auto") },
-		"FSDP with a distributed checkpoint":    func(c trainingCase) { c.wantResumes(c.finetunes("direct", 2, "fsdp", "dcp", "merged"), onSameNodes) },
-		"only SIGTERM is handled":               trainingCase.savesOnSIGTERM,
-		"SIGTERM on preemption":                 trainingCase.terminatesOnPreemption,
+		"DDP with torchrun and a file per rank": func(c trainingCase) { c.testFinetune("torchrun", 4, "ddp", "per-rank", "auto") },
+		"FSDP with a distributed checkpoint": func(c trainingCase) {
+			c.requireResumes(c.testFinetune("direct", 2, "fsdp", "dcp", "merged"), onSameNodes)
+		},
+		"only SIGTERM is handled": trainingCase.testSavesOnSIGTERM,
+		"SIGTERM on preemption":   trainingCase.testTerminatesOnPreemption,
 	}
-	if *everything { // TestJobspecs resumes from one file, and accelerate starts its workers with torchrun
-		cases["DDP with accelerate and one file"] = func(c trainingCase) { c.finetunes("accelerate", 2, "ddp", "rank0", "merged") }
+	if *everything { // only then, because TestJobspecs already resumes from one file, and accelerate starts its workers with torchrun
+		cases["DDP with accelerate and one file"] = func(c trainingCase) { c.testFinetune("accelerate", 2, "ddp", "rank0", "merged") }
 	}
 	for name, run := range cases {
 		ready.Add(1)
@@ -88,11 +90,11 @@ func (c *testCluster) logFailedAttempts(id gang.ID) {
 }
 
 // await waits until the gang's status meets a condition. It polls slowly, to leave the CPU to the programs.
-func (c trainingCase) await(id gang.ID, what string, holds func(ganginfo.Status) bool) ganginfo.Status {
+func (c trainingCase) await(id gang.ID, what string, done func(ganginfo.Status) bool) ganginfo.Status {
 	c.t.Helper()
 	for deadline := time.Now().Add(trainingTimeout); ; time.Sleep(250 * time.Millisecond) {
 		s := c.status(id)
-		if holds(s) {
+		if done(s) {
 			return s
 		}
 		if s.State.Terminal() || time.Now().After(deadline) {
@@ -108,8 +110,8 @@ func (c trainingCase) awaitOutcome(id gang.ID, state gang.State) ganginfo.Status
 
 func hasCheckpoint(s ganginfo.Status) bool { return len(s.Saved) > 0 }
 
-// output waits for success, downloads the output directory and returns a reader of its files.
-func (c trainingCase) output(id gang.ID) func(name string) string {
+// awaitOutput waits for success, downloads the output directory and returns a function that reads its files.
+func (c trainingCase) awaitOutput(id gang.ID) func(name string) string {
 	c.t.Helper()
 	c.awaitOutcome(id, gang.Succeeded)
 	dir := c.t.TempDir()
@@ -134,9 +136,9 @@ func (c trainingCase) finetuneTemplate(name, launcher string) string {
 	return name
 }
 
-// finetunes trains with one preemption, and expects the exact weights of an undisturbed run.
-// With -everything it trains for longer than every default timeout on its path.
-func (c trainingCase) finetunes(launcher string, gpus int, strategy, format, layout string) ganginfo.Status {
+// testFinetune trains with one preemption, and expects the exact weights of an undisturbed run. With -everything it
+// trains for longer than every default timeout on its path.
+func (c trainingCase) testFinetune(launcher string, gpus int, strategy, format, layout string) ganginfo.Status {
 	seconds := scaled[int64](40, 90)
 	params := func(stepSeconds float64) string {
 		return fmt.Sprintf("params = { strategy = %q, format = %q, steps = %d, step_seconds = %v }\n", strategy, format, 2*seconds+2, stepSeconds)
@@ -148,13 +150,13 @@ func (c trainingCase) finetunes(launcher string, gpus int, strategy, format, lay
 	c.await(id, "a checkpoint after resuming", func(s ganginfo.Status) bool {
 		return hasCheckpoint(s) && s.Saved[0].Attempt > 1 || s.State == gang.Succeeded
 	})
-	want := c.output(c.submitTraining(c.finetuneTemplate("train-reference-"+launcher, "direct"), gpus, "background", params(0)))
-	got := c.output(id)
+	want := c.awaitOutput(c.submitTraining(c.finetuneTemplate("train-reference-"+launcher, "direct"), gpus, "background", params(0)))
+	got := c.awaitOutput(id)
 	s := c.status(id)
 	first := s.Attempts[0]
 	c.t.Logf("%d s in %d attempts; %s preemption; resumed after step %s", s.RunMillis/1000, s.Attempt, first.Mode, got("resumed_from.txt"))
 	if first.Cause != "preempted" || len(first.Members) != 2 || s.Failures != 0 || s.RunMillis < 1000*seconds || got("resumed_from.txt") == "0" {
-		c.t.Errorf("%d failures; attempts: %+v", s.Failures, s.Attempts)
+		c.t.Errorf("got %d failures and attempts %+v, want a preemption on two nodes and a resume from a checkpoint, without failures", s.Failures, s.Attempts)
 	}
 	if got("model.pt") != want("model.pt") {
 		c.t.Error("the weights differ from those of an undisturbed run")

@@ -30,34 +30,34 @@ const (
 	minWanPSNR = 35
 )
 
-func init() { pytorchParts = append(pytorchParts, part{"wan", 0, wanVideos}) }
+func init() { pytorchSubtests = append(pytorchSubtests, subtest{name: "wan", run: testWanVideos}) }
 
-// wanVideos runs the shipped diffusers runner and template with a tiny Wan model, on two GPUs of each node.
-func wanVideos(t *testing.T, c *testCluster) {
+// testWanVideos runs the shipped diffusers runner and template with a tiny Wan model, on two GPUs of each node.
+func testWanVideos(t *testing.T, c *testCluster) {
 	model := tinyWanModel(t)
 	c.registerFaultyWan(model)
 	c.occupyGPUs(10, 5)
 	spare := c.occupyGPUs(2, 1)
-	t.Run("six videos on warm lanes", func(t *testing.T) { c.with(t).sixWanVideos(model) })
+	t.Run("six videos on warm lanes", func(t *testing.T) { c.with(t).testSixWanVideos(model) })
 	t.Run("disturbed", func(t *testing.T) {
 		want := c.with(t).undisturbedWan()
 		if *everything {
-			t.Run("rank killed", func(t *testing.T) { c.with(t).killWanRank(want) })
+			t.Run("rank killed", func(t *testing.T) { c.with(t).testKilledWanRank(want) })
 		}
 		t.Run("preempted and corrupted", func(t *testing.T) {
 			c := c.with(t)
-			c.corruptWan(want, c.preemptWan(want), spare)
+			c.testWanCorruption(want, c.preemptWan(want), spare)
 		})
-		if c.status(spare).State.Terminal() { // unless -run has left out the case above
+		if c.status(spare).State.Terminal() { // true unless -run has skipped the case above
 			c.with(t).occupyGPUs(2, 1)
 		}
-		t.Run("shrunk", func(t *testing.T) { c.with(t).shrinkWan(want) })
+		t.Run("shrunk", func(t *testing.T) { c.with(t).testShrinkWan(want) })
 		if *everything {
-			t.Run("corruption only reported", func(t *testing.T) { c.with(t).reportsCorruptWan(model, want.steps) })
+			t.Run("corruption only reported", func(t *testing.T) { c.with(t).testReportsWanCorruption(model, want.steps) })
 		}
 	})
 	if *everything {
-		t.Run("missing model", func(t *testing.T) { c.with(t).missingWanModel() })
+		t.Run("missing model", func(t *testing.T) { c.with(t).testMissingWanModel() })
 	}
 }
 
@@ -111,7 +111,7 @@ func (c *testCluster) submitForTest(file string) gang.ID {
 
 // occupyGPUs holds GPUs until the test ends, with an interactive gang that mostly sleeps.
 func (c *testCluster) occupyGPUs(gpus, perNode int) gang.ID {
-	file := gangFile("occupant", shape(gpus, perNode, `tier = "interactive"`, `estimate = "1h"`), small+"steps = 1000\nstep_ms = 5000")
+	file := gangFile("occupant", shape(gpus, perNode, `tier = "interactive"`, `estimate = "1h"`), smallParams+"steps = 1000\nstep_ms = 5000")
 	return c.awaitState(c.submitForTest(file), wanTimeout, gang.Running).ID
 }
 
@@ -121,7 +121,7 @@ func (c *testCluster) submitWan(tier string, steps int, attributes ...string) ga
 	return c.submitForTest(withTemplate("diffusers", gangFile("wan", shape(4, 2, attributes...), params)))
 }
 
-func (c *testCluster) sixWanVideos(model string) {
+func (c *testCluster) testSixWanVideos(model string) {
 	u := c.user("wan")
 	lanes := make(map[gang.LaneID]bool)
 	var firstStep []int64
@@ -178,25 +178,25 @@ func (c *testCluster) undisturbedWan() wanReference {
 	}
 }
 
-// wanCheckpointed submits a gang and waits until it runs with a checkpoint.
-func (c *testCluster) wanCheckpointed(steps int, attributes ...string) ganginfo.Status {
-	return c.wanSavedIn(c.submitWan("background", steps, attributes...), 1)
+// startCheckpointedWan submits a gang and waits until it runs with a checkpoint.
+func (c *testCluster) startCheckpointedWan(steps int, attributes ...string) ganginfo.Status {
+	return c.awaitWanCheckpoint(c.submitWan("background", steps, attributes...), 1)
 }
 
-// wanSavedIn waits until a gang runs and has a checkpoint from the given attempt.
-func (c *testCluster) wanSavedIn(id gang.ID, attempt int) (s ganginfo.Status) {
+// awaitWanCheckpoint waits until a gang runs and has a checkpoint from the given attempt.
+func (c *testCluster) awaitWanCheckpoint(id gang.ID, attempt int) (s ganginfo.Status) {
 	c.eventually(wanTimeout, "the gang has a checkpoint", func() string {
 		s = c.awaitState(id, wanTimeout, gang.Running)
 		if len(s.Saved) == 0 || s.Saved[0].Attempt != attempt {
-			return fmt.Sprintf("it is at %+v", s.Progress)
+			return fmt.Sprintf("the gang's progress is %+v", s.Progress)
 		}
 		return ""
 	})
 	return s
 }
 
-// wanResumed checks that a gang has resumed once from a checkpoint, and how many of its lanes stayed warm.
-func (c *testCluster) wanResumed(before, s ganginfo.Status, wantWarm int) ganginfo.Status {
+// requireWanResumed checks that a gang has resumed once from a checkpoint, and how many of its lanes stayed warm.
+func (c *testCluster) requireWanResumed(before, s ganginfo.Status, wantWarm int) ganginfo.Status {
 	c.t.Helper()
 	if s.Attempt != 2 || s.Attempts[0].SavedStep == 0 {
 		c.t.Fatalf("the attempts are %+v, want one resume from a checkpoint", s.Attempts)
@@ -216,23 +216,23 @@ func (c *testCluster) wanResumed(before, s ganginfo.Status, wantWarm int) gangin
 
 // preemptWan preempts a gang, and returns it once it has resumed on its warm lanes.
 func (c *testCluster) preemptWan(want wanReference) ganginfo.Status {
-	before := c.wanCheckpointed(want.steps)
+	before := c.startCheckpointedWan(want.steps)
 	c.awaitState(c.submitWan("interactive", 2), wanTimeout, gang.Succeeded)
-	return c.wanResumed(before, c.wanSavedIn(before.ID, 2), 2)
+	return c.requireWanResumed(before, c.awaitWanCheckpoint(before.ID, 2), 2)
 }
 
-func (c *testCluster) killWanRank(want wanReference) {
-	before := c.wanCheckpointed(want.steps)
+func (c *testCluster) testKilledWanRank(want wanReference) {
+	before := c.startCheckpointedWan(want.steps)
 	c.ranks(before)[3].kill(c.t)
-	if s := c.wanResumed(before, c.awaitState(before.ID, wanTimeout, gang.Succeeded), 1); s.Artifact.SHA256 != want.Artifact.SHA256 {
+	if s := c.requireWanResumed(before, c.awaitState(before.ID, wanTimeout, gang.Succeeded), 1); s.Artifact.SHA256 != want.Artifact.SHA256 {
 		c.t.Errorf("the video differs from the undisturbed one: PSNR %.1f dB", c.psnr(s, want.Status))
 	}
 }
 
-func (c *testCluster) shrinkWan(want wanReference) {
-	before := c.wanCheckpointed(want.steps, `elastic = { "2" = "20m", "4" = "10m" }`)
+func (c *testCluster) testShrinkWan(want wanReference) {
+	before := c.startCheckpointedWan(want.steps, `elastic = { "2" = "20m", "4" = "10m" }`)
 	c.occupyGPUs(2, 2)
-	s := c.wanResumed(before, c.awaitState(before.ID, wanTimeout, gang.Succeeded), 1)
+	s := c.requireWanResumed(before, c.awaitState(before.ID, wanTimeout, gang.Succeeded), 1)
 	if before.Members.GPUs() != 4 || s.Members.GPUs() != 2 {
 		c.t.Errorf("the gang went from %d to %d GPUs, want 4 to 2", before.Members.GPUs(), s.Members.GPUs())
 	}
@@ -263,8 +263,8 @@ func (c *testCluster) psnr(a, b ganginfo.Status) float64 {
 	return 10 * math.Log10(255*255*float64(len(x))/squares)
 }
 
-// missingWanModel allows one attempt on each node, because a model may be missing on one node only.
-func (c *testCluster) missingWanModel() {
+// testMissingWanModel expects one attempt on each node, because a model may be missing on one node only.
+func (c *testCluster) testMissingWanModel() {
 	model := filepath.Join(c.dir, "no-such-model")
 	c.registerWan(model)
 	s := c.awaitState(c.submitForTest(withTemplate("diffusers", gangFile("missing", shape(1, 1), ""))), wanTimeout, gang.Failed)

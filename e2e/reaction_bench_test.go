@@ -26,11 +26,11 @@ var reactions = []struct {
 // and prints a table. Use -benchtime=100x for 100 iterations. Each measurement includes the request that observes or
 // triggers the reaction.
 func BenchmarkReactions(b *testing.B) {
-	c := start(b, options{base: 7200, clients: 2})
+	c := startCluster(b, clusterOptions{basePort: 7200, clients: 2})
 	c.timeSilenceDetection("client-0") // warm-up: a new leader allows nodes a longer silence
 	took := make(map[string][]time.Duration)
 	for b.Loop() {
-		id := c.submit(gangFile("bench", shape(4, 4), long))
+		id := c.submit(gangFile("bench", shape(4, 4), longParams))
 		busy := c.awaitState(id, waitTimeout, gang.Launching, gang.Running).Lanes[0].NodeName
 		other := "client-0" // the node that the starting gang does not use
 		if busy == other {
@@ -41,7 +41,7 @@ func BenchmarkReactions(b *testing.B) {
 		ranks := c.ranks(c.awaitFirstStep(id))
 		ordered := time.Now()
 		must(b, c.post("/v1/gangs/"+string(id)+"/cancel", "").err)
-		took["cancel"] = append(took["cancel"], c.timeUntil(ordered, "its processes end", func() bool { return len(living(ranks)) == 0 }))
+		took["cancel"] = append(took["cancel"], c.timeUntil(ordered, "the gang's processes end", func() bool { return len(livingProcesses(ranks)) == 0 }))
 		c.awaitState(id, waitTimeout, gang.Cancelled)
 	}
 	var table strings.Builder
@@ -58,11 +58,11 @@ func BenchmarkReactions(b *testing.B) {
 }
 
 // timeUntil waits until a condition holds, and returns the time elapsed since the given moment.
-func (c *testCluster) timeUntil(since time.Time, what string, is func() bool) time.Duration {
+func (c *testCluster) timeUntil(since time.Time, what string, done func() bool) time.Duration {
 	c.t.Helper()
-	for !is() {
+	for !done() {
 		if time.Since(since) > waitTimeout {
-			c.t.Fatalf("%s: not within %s", what, waitTimeout)
+			c.t.Fatalf("waiting for %q timed out after %s", what, waitTimeout)
 		}
 		time.Sleep(time.Millisecond)
 	}
@@ -73,10 +73,10 @@ func (c *testCluster) timeUntil(since time.Time, what string, is func() bool) ti
 func (c *testCluster) timeFaultDetection(node string) time.Duration {
 	unhealthy := func() bool { return strings.Contains(c.node(node).GPUs[7].Reason, "XID") }
 	broken := time.Now()
-	c.fault(node, "xid 119 gpu 7")
+	c.appendGPUFault(node, "xid 119 gpu 7")
 	took := c.timeUntil(broken, "gangd knows of the fault", unhealthy)
-	c.fault(node, "recover gpu 7")
-	c.timeUntil(time.Now(), "gangd knows that it is mended", func() bool { return !unhealthy() })
+	c.appendGPUFault(node, "recover gpu 7")
+	c.timeUntil(time.Now(), "gangd knows of the GPU's recovery", func() bool { return !unhealthy() })
 	return took
 }
 

@@ -40,7 +40,7 @@ func TestCoreRealGPUs(t *testing.T) {
 	i.env = append(driver.Env(), "PYTHONPATH="+i.dir+"/nvml", "HF_TOKEN="+secret)
 	dev, banner := i.startDev("-real-gpus")
 	i.env = nil
-	wantOutput(t, banner, "3 RTX4090-24GB", "GPU 0 takes no gangs", fmt.Sprint("PID ", os.Getpid()))
+	requireSubstrings(t, banner, "3 RTX4090-24GB", "GPU 0 takes no gangs", fmt.Sprint("PID ", os.Getpid()))
 
 	// The device plugin reports the desktop after its second scan. The installation's timeout ends the wait.
 	for !strings.Contains(i.run(i.asUser("gangd", "nodes", "client-0")), "log out of the desktop") {
@@ -48,19 +48,20 @@ func TestCoreRealGPUs(t *testing.T) {
 	}
 	script := i.asUser(strings.Fields(regexp.MustCompile(`gangd run .*\.py`).FindString(banner))...)
 	script.Dir += "/project"
-	wantOutput(t, i.run(script), "\n"+nvmltest.UUID(1)+","+nvmltest.UUID(2)+"\n")
+	requireSubstrings(t, i.run(script), "\n"+nvmltest.UUID(1)+","+nvmltest.UUID(2)+"\n")
 
 	output, err := i.asUser("gangd", "check").CombinedOutput()
 	if exit, failed := errors.AsType[*exec.ExitError](err); !failed || exit.ExitCode() != 1 {
-		t.Errorf("gangd check without PyTorch: %v", err)
+		t.Errorf("gangd check without PyTorch: got %v, want exit code 1", err)
 	}
-	wantOutput(t, string(output), i.dir+"/tools/python3 cannot import torch")
+	requireSubstrings(t, string(output), i.dir+"/tools/python3 cannot import torch")
 	i.checkHostReport(secret)
 
 	must(t, syscall.Kill(-dev.Process.Pid, syscall.SIGINT))
 	must(t, dev.Wait())
-	// TestCoreDevWithSudo starts a cluster from such a directory.
-	wantOutput(t, i.run(i.asUser("ls", "-R", ".local/state/gangd/dev/blob")), "store-id", "logs")
+	// The data directory remains after the cluster stops. TestCoreDevWithSudo checks that a cluster can restart from
+	// such a directory.
+	requireSubstrings(t, i.run(i.asUser("ls", "-R", ".local/state/gangd/dev/blob")), "store-id", "logs")
 }
 
 // checkHostReport requires that the report of gangd check describes this machine, and lacks the secret.

@@ -10,7 +10,7 @@ import (
 	ociregistry "github.com/google/go-containerregistry/pkg/registry"
 )
 
-// releasedImageTemplate's format argument is the image.
+// releasedImageTemplate is a template that runs in an image, which is its format argument.
 const releasedImageTemplate = `job "in-image" {
   type = "batch"
   parameterized {
@@ -53,7 +53,7 @@ func (c *testCluster) storeReleasedImage() (runsOnBoth func()) {
 	image := origin.Listener.Addr().String() + "/team/old:1"
 	pushImage(c.t, image, imageLayer(c.t, "sh", "id"))
 	c.run("gangd", "model", "pull", image)
-	c.run("nomad", "job", "run", "-detach", c.write("in-image.nomad.hcl", fmt.Sprintf(releasedImageTemplate, image)))
+	c.run("nomad", "job", "run", "-detach", c.writeFile("in-image.nomad.hcl", fmt.Sprintf(releasedImageTemplate, image)))
 	return func() {
 		id := c.submit(`gang "in-image" {
   template      = "in-image"
@@ -64,7 +64,7 @@ func (c *testCluster) storeReleasedImage() (runsOnBoth func()) {
 		reports := c.outputFiles("gangd", id)
 		first, second := reports["rank-0"], reports["rank-1"]
 		if first != second || !strings.Contains(first, "image template") {
-			c.t.Errorf("the ranks report %q and %q", first, second)
+			c.t.Errorf("the ranks report %q and %q, want the same values, from the image and the template", first, second)
 		}
 	}
 }

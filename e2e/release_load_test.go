@@ -47,8 +47,9 @@ const survivorJob = `job "survivor" {
   }
 }`
 
-// survivorGang waits until survivorJob has one gang, and one handle that runs and has never restarted.
-func (c *testCluster) survivorGang() gang.ID {
+// awaitSurvivorGang waits until survivorJob has one gang, and one handle that runs and has never restarted. It
+// returns the gang's ID.
+func (c *testCluster) awaitSurvivorGang() gang.ID {
 	var gangs []string
 	c.eventually(waitTimeout, "the job has its first handle and gang", func() string {
 		const states = "{{range .}}{{range .TaskStates}}{{.State}} after {{.Restarts}} restarts;{{end}}{{end}}"
@@ -88,8 +89,8 @@ type releasedLoad struct {
 func (c *testCluster) startLoad() (load releasedLoad) {
 	load.trained = c.outputFiles("release/gangd", c.submit(scriptOnEachNode("undisturbed-trainer", "", pacedTrainer)))
 
-	c.run("nomad", "job", "run", "-detach", c.write("survivor.nomad.hcl", survivorJob))
-	load.survivor = c.awaitProgress(c.survivorGang())
+	c.run("nomad", "job", "run", "-detach", c.writeFile("survivor.nomad.hcl", survivorJob))
+	load.survivor = c.awaitProgress(c.awaitSurvivorGang())
 	load.survivorRanks = c.ranks(load.survivor)
 	load.trainer = c.submit(scriptOnEachNode("trainer", "preemptible = false\ncheckpoint { every = \"2s\" }", "paced=1"+pacedTrainer))
 	load.blocker = c.submit(scriptOnEachNode("blocker", "", "exec sleep 3600"))
@@ -117,8 +118,9 @@ func sortedLanes(s ganginfo.Status) []gang.LaneID {
 	return lanes
 }
 
-// keepsSaving checks that both running gangs are in their first attempt, and commit a checkpoint that began after the call.
-func (c *testCluster) keepsSaving(load releasedLoad) {
+// requireStillSaving checks that both running gangs are in their first attempt, and commit a checkpoint that began
+// after the call.
+func (c *testCluster) requireStillSaving(load releasedLoad) {
 	for _, id := range []gang.ID{load.survivor.ID, load.trainer} {
 		// The first new checkpoint may have begun earlier.
 		step := c.awaitCheckpointAfter(id, 0)
@@ -131,18 +133,18 @@ func (c *testCluster) keepsSaving(load releasedLoad) {
 	c.requireSameRanks(load.survivor, load.survivorRanks)
 }
 
-// reusesWarmLanes checks that a new gang runs in the lanes that the release left warm.
-func (c *testCluster) reusesWarmLanes(load releasedLoad) {
+// requireWarmLanesReused checks that a new gang runs in the lanes that the release left warm.
+func (c *testCluster) requireWarmLanesReused(load releasedLoad) {
 	id := c.submit(upgradeGang("warm", onePerNode, 0))
-	c.succeedsAs(id, 1, load.video)
+	c.requireReferenceVideo(id, 1, load.video)
 	lanes := sortedLanes(c.status(id))
 	if len(lanes) != 2 || lanes[0] == "" || !slices.Equal(lanes, load.warmLanes) {
 		c.t.Errorf("the gang ran in lanes %q, want the warm lanes %q", lanes, load.warmLanes)
 	}
 }
 
-// runsQueueInOrder checks that the queued gangs still wait, and start in order once GPUs are free.
-func (c *testCluster) runsQueueInOrder(load releasedLoad) {
+// requireQueueRunsInOrder checks that the queued gangs still wait, and start in order once GPUs are free.
+func (c *testCluster) requireQueueRunsInOrder(load releasedLoad) {
 	for _, id := range load.queue {
 		if s := c.status(id); s.State != gang.Queued {
 			c.t.Errorf("gang %s is %s, want queued", id, s.State)
@@ -151,7 +153,7 @@ func (c *testCluster) runsQueueInOrder(load releasedLoad) {
 	c.cancel(load.blocker)
 	var previousStart int64
 	for _, id := range load.queue {
-		c.succeedsAs(id, 1, load.video)
+		c.requireReferenceVideo(id, 1, load.video)
 		started := c.status(id).Times.Started
 		if started <= previousStart {
 			c.t.Errorf("gang %s started before the gang that was submitted first", id)
@@ -172,7 +174,7 @@ func (c *testCluster) finishLoad(load releasedLoad) {
 		c.t.Errorf("the trainer took %d attempts, and its undisturbed run made %q", s.Attempt, load.trained)
 	}
 
-	c.survivorGang()
+	c.awaitSurvivorGang()
 	c.run("nomad", "job", "stop", "-namespace=gangs", "-detach", "survivor")
 	c.awaitState(load.survivor.ID, waitTimeout, gang.Cancelled)
 }

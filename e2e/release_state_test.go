@@ -66,7 +66,7 @@ func startForRestores(t *testing.T) restoreCluster {
 	clusterConfig := upgradedConfig(t, filepath.Join(releaseFixtures(t, compat.PreviousRelease), "cluster.hcl"))
 	path := filepath.Join(t.TempDir(), "cluster.hcl")
 	must(t, os.WriteFile(path, []byte(clusterConfig), 0o600))
-	c := startForFixtures(t, options{base: 11200, clients: 1, vars: map[string]string{"videos": path}})
+	c := startForFixtures(t, clusterOptions{basePort: 11200, clients: 1, vars: map[string]string{"videos": path}})
 	config := c.readText(c.dir, "gangd-0/agent.hcl")
 	return restoreCluster{c, strings.TrimSuffix(config, clusterConfig)}
 }
@@ -88,12 +88,12 @@ func releaseFixtures(t *testing.T, commit string) string {
 }
 
 // startForFixtures starts a cluster that is configured like the one in which the fixtures were recorded.
-func startForFixtures(t *testing.T, o options) *testCluster {
+func startForFixtures(t *testing.T, o clusterOptions) *testCluster {
 	vars := map[string]string{"gpus_per_node": "4", "auth": "true", "protected": "500ms", "heartbeat_grace": "60s"}
 	maps.Copy(vars, o.vars)
 	o.vars = vars
-	c := start(t, o)
-	must(t, os.Chmod(filepath.Dir(c.dir), 0o711)) // for the user of the script template
+	c := startCluster(t, o)
+	must(t, os.Chmod(filepath.Dir(c.dir), 0o711)) // so that the script template's user can enter it
 	c.run("nomad", "namespace", "apply", "gangs")
 	return c
 }
@@ -117,7 +117,7 @@ func (c *testCluster) recordedExchanges(release, name string) (all []recordedExc
 // resend sends a recorded request, with its own token if it has one, and otherwise as the operator.
 func (c *testCluster) resend(e recordedExchange) (status int, body []byte) {
 	method, target, _ := strings.Cut(e.Request, " ")
-	request, err := http.NewRequest(method, c.gangd+target, strings.NewReader(e.Body))
+	request, err := http.NewRequest(method, c.gangdURL+target, strings.NewReader(e.Body))
 	must(c.t, err)
 	request.Header.Set("Content-Type", "application/json")
 	for name, value := range e.Headers {
@@ -135,9 +135,10 @@ func (c *testCluster) resend(e recordedExchange) (status int, body []byte) {
 	return response.StatusCode, body
 }
 
-// respondsAsReleased compares the current response with the recorded one. It allows new fields, reworded messages and
-// newly signed links. It ignores node names, because they come from Nomad, which does not know the recorded node.
-func (c *testCluster) respondsAsReleased(e recordedExchange) {
+// requireReleasedResponse compares the current response with the recorded one. It allows new fields, reworded
+// messages and newly signed links. It ignores node names, because they come from Nomad, which does not know the
+// recorded node.
+func (c *testCluster) requireReleasedResponse(e recordedExchange) {
 	status, body := c.resend(e)
 	var response any
 	if json.Unmarshal(body, &response) != nil {
@@ -166,13 +167,13 @@ func (c *testCluster) registerTemplates(release string) {
 func (c restoreCluster) restoreReleasedState(release string) {
 	c.registerTemplates(release)
 	nodeID := c.nomadNode(restoredNode).ID
-	c.agent("stop", "gangd-0")
+	c.controlAgent("stop", "gangd-0")
 	config := c.baseConfig + upgradedConfig(c.t, filepath.Join(release, "cluster.hcl")) + string(c.optionalFile(release, "checks.hcl"))
 	must(c.t, os.WriteFile(filepath.Join(c.dir, "gangd-0/agent.hcl"), []byte(config), 0o600))
 	c.restoreConsul(release, nodeID)
 	blobs := c.restoreBlobs(release)
 	restored, _ := c.accounts()
-	c.agent("start", "gangd-0")
+	c.controlAgent("start", "gangd-0")
 	c.eventually(waitTimeout, "the agent has read the records", func() string {
 		err := c.get("/v1/videos", new(any))
 		return missingUnless(err == nil, "%v", err)
@@ -182,7 +183,7 @@ func (c restoreCluster) restoreReleasedState(release string) {
 	recorded := c.recordedExchanges(release, "responses.json")
 	for _, e := range recorded {
 		if e.Request == listTokens {
-			c.respondsAsReleased(e)
+			c.requireReleasedResponse(e)
 		}
 	}
 	tokenFile := filepath.Join(c.dir, restoredNode, "gangd.token")
@@ -192,7 +193,7 @@ func (c restoreCluster) restoreReleasedState(release string) {
 	c.finishReleasedWork(release)
 	for _, e := range recorded {
 		if e.Request != listTokens {
-			c.respondsAsReleased(e)
+			c.requireReleasedResponse(e)
 		}
 	}
 	c.awaitIdle(waitTimeout)
@@ -202,13 +203,13 @@ func (c restoreCluster) restoreReleasedState(release string) {
 		c.t.Errorf("the store's ID was %s, and is %s", id, c.readText(blobs, "store-id"))
 	}
 	_, metrics := c.resend(recordedExchange{Request: "GET /metrics"})
-	c.contains(string(metrics), "\ngangd_faults_total 0\n", "\ngangd_video_faults_total 0\n")
+	c.requireContains(string(metrics), "\ngangd_faults_total 0\n", "\ngangd_video_faults_total 0\n")
 }
 
 // recordedNode is the node of the fixtures.
 type recordedNode struct {
 	ID      string
-	Healthy []bool // by GPU index
+	Healthy []bool // indexed by GPU
 }
 
 // restoreConsul imports a release's Consul export. It also copies the record of the node's passed check to nodeID,
@@ -276,7 +277,7 @@ func (c *testCluster) requireUsageSince(restored map[string]int64) {
 // finishReleasedWork runs the gangs and videos that were live when the release's state was exported.
 func (c *testCluster) finishReleasedWork(release string) {
 	var videos []string
-	gangs := make(map[string]ganginfo.Status) // by name
+	gangs := make(map[string]ganginfo.Status) // keyed by gang name
 	for _, e := range c.recordedExchanges(release, "live.json") {
 		recorded := e.Response.(map[string]any)
 		kept := make(map[string]any)
@@ -288,7 +289,7 @@ func (c *testCluster) finishReleasedWork(release string) {
 			}
 		}
 		e.Response = kept
-		c.respondsAsReleased(e)
+		c.requireReleasedResponse(e)
 		if id := recorded["id"].(string); strings.Contains(e.Request, "/videos/") {
 			videos = append(videos, id)
 		} else {
@@ -296,7 +297,7 @@ func (c *testCluster) finishReleasedWork(release string) {
 		}
 	}
 	c.compareExitCodes(release)
-	c.run("gangd", "cancel", "-name", "occupant") // it kept the others waiting
+	c.run("gangd", "cancel", "-name", "occupant") // this gang kept the others queued
 	// This Nomad has none of the release's jobs, so the gangs of handles are cancelled. The exception is the detached
 	// one, which stays held until it is released below.
 	var attached []gang.ID
@@ -314,8 +315,8 @@ func (c *testCluster) finishReleasedWork(release string) {
 
 	// A video depends on the build of ffmpeg, so these three, which have the same prompt, are compared with each other.
 	want := referenceVideo{sha256: c.awaitState(gangs["queued"].ID, waitTimeout, gang.Succeeded).Artifact.SHA256}
-	c.succeedsAs(gangs["held"].ID, 1, want)
-	c.succeedsAs(gangs["running"].ID, 2, want)
+	c.requireReferenceVideo(gangs["held"].ID, 1, want)
+	c.requireReferenceVideo(gangs["running"].ID, 2, want)
 	if log := c.run("gangd", "logs", "-f", string(gangs["running"].ID)); strings.Contains(log, "step 12 of 30") || !strings.Contains(log, "step 27 of 30") {
 		c.t.Errorf("the second attempt did not start from the release's checkpoint:\n%s", log)
 	}
@@ -323,7 +324,7 @@ func (c *testCluster) finishReleasedWork(release string) {
 		c.eventually(waitTimeout, "the live video completes", func() string {
 			var video struct{ Stage string }
 			c.getFromLeader("/v1/videos/"+id, &video)
-			return missingUnless(video.Stage == "succeeded", "it is %s", video.Stage)
+			return missingUnless(video.Stage == "succeeded", "the video is %s", video.Stage)
 		})
 	}
 }
@@ -373,7 +374,7 @@ func (c *testCluster) compareExitCodes(release string) {
 		if errors.As(err, &exit) && exit.ExitCode() == command.Exit || err == nil && command.Exit == 0 {
 			continue
 		}
-		c.t.Errorf("gangd %v exited with %d, and now: %v", command.Args, command.Exit, err)
+		c.t.Errorf("gangd %v exited with %d in the release, but now returns %v", command.Args, command.Exit, err)
 	}
 }
 
@@ -418,11 +419,11 @@ func (c *testCluster) rerunStoredImage(release string) {
 // requireOutput waits for a gang to succeed, and compares its output with the release's files.
 func (c *testCluster) requireOutput(id gang.ID, want map[string]string) {
 	if files := c.outputFiles("gangd", id); !maps.Equal(files, want) {
-		c.t.Errorf("gang %s made %q, and under the release %q", id, files, want)
+		c.t.Errorf("gang %s produced %q, want %q as under the release", id, files, want)
 	}
 }
 
-// outputFiles waits for a gang to succeed, and returns the content of its output by path.
+// outputFiles waits for a gang to succeed, and returns the content of its output files, keyed by path.
 func (c *testCluster) outputFiles(cli string, id gang.ID) map[string]string {
 	c.awaitState(id, waitTimeout, gang.Succeeded)
 	dir := c.t.TempDir()

@@ -24,7 +24,7 @@ const releaseBinaries = ".bin/release"
 // It also runs the stored image that TestCoreStoredData leaves out.
 func TestRelease(t *testing.T) {
 	waitInQueue(t)
-	t.Run("live upgrade", func(t *testing.T) { startRelease(t).upgradeUnderRunningGangs() })
+	t.Run("live upgrade", func(t *testing.T) { startRelease(t).testUpgradeUnderRunningGangs() })
 	t.Run("stored SIF image", func(t *testing.T) {
 		c := startForRestores(t)
 		fixtures := releaseFixtures(t, sifRelease)
@@ -43,13 +43,13 @@ func startRelease(t *testing.T) releaseCluster {
 	}
 	fixtures := releaseFixtures(t, compat.PreviousRelease)
 	vars := map[string]string{"bin_dir": binaries, "lane_idle": "1h", "videos": filepath.Join(fixtures, "cluster.hcl")}
-	c := startForFixtures(t, options{base: 11400, clients: 2, agents: 2, vars: vars})
+	c := startForFixtures(t, clusterOptions{basePort: 11400, clients: 2, agents: 2, vars: vars})
 	c.closesIdleLanes = true
 	t.Cleanup(c.cancelAll)
 	c.registerTemplates(fixtures)
 	ddim, err := exec.Command("git", "show", compat.PreviousRelease+":jobspecs/ddim/ddim.nomad.hcl").Output()
 	must(t, err)
-	c.run("nomad", "job", "run", c.write("ddim.nomad.hcl", string(ddim)))
+	c.run("nomad", "job", "run", c.writeFile("ddim.nomad.hcl", string(ddim)))
 	return releaseCluster{c}
 }
 
@@ -63,63 +63,63 @@ func (c *testCluster) readText(path ...string) string {
 	return string(text)
 }
 
-// upgradeUnderRunningGangs follows docs/operate/upgrade.md: it upgrades one agent at a time, and then each node.
+// testUpgradeUnderRunningGangs follows docs/operate/upgrade.md: it upgrades one agent at a time, and then each node.
 // The nodes' PATH keeps the released gangd-ddim, which checks the runner protocol.
-func (c releaseCluster) upgradeUnderRunningGangs() {
+func (c releaseCluster) testUpgradeUnderRunningGangs() {
 	imageRunsOnBoth := c.storeReleasedImage()
 	load := c.startLoad()
 	released := c.servedInterface()
 
 	c.t.Log("upgrading the agents")
-	c.agent("stop", "gangd-1")
+	c.controlAgent("stop", "gangd-1")
 	c.startCurrentAgent("gangd-1")
 	c.awaitLeader(0)
-	c.agent("stop", "gangd-0")
+	c.controlAgent("stop", "gangd-0")
 	c.awaitLeader(1)
 	c.startCurrentAgent("gangd-0")
 	c.awaitNodes("client-0", "client-1")
-	c.keepsSaving(load)
-	c.reusesWarmLanes(load)
-	c.runsQueueInOrder(load)
+	c.requireStillSaving(load)
+	c.requireWarmLanesReused(load)
+	c.requireQueueRunsInOrder(load)
 
 	c.t.Log("released nodes run gangs through a failover between current agents")
 	across := c.awaitProgress(c.submit(upgradeGang("across", onePerNode, 200*time.Millisecond))).ID
-	c.agent("kill", "gangd-1")
+	c.controlAgent("kill", "gangd-1")
 	c.awaitLeader(0)
-	c.agent("start", "gangd-1")
-	c.succeedsAs(across, 1, load.video)
-	c.keepsSaving(load)
+	c.controlAgent("start", "gangd-1")
+	c.requireReferenceVideo(across, 1, load.video)
+	c.requireStillSaving(load)
 	c.runPipelineWithReleasedCLI()
-	report, _ := c.tryRun("gangd", "doctor") // it exits with an error because it has findings
-	c.contains(report, "client-0: plugin version", "client-1: plugin version")
+	report, _ := c.tryRun("gangd", "doctor") // doctor exits with an error because it has findings
+	c.requireContains(report, "client-0: plugin version", "client-1: plugin version")
 
 	c.t.Log("upgrading the nodes")
 	// Released keepers save this gang, and one keeper of each version resumes it.
 	victim := c.awaitProgress(c.submit(upgradeGang("victim", onePerNode, 500*time.Millisecond))).ID
 	members := c.status(victim).Lanes // this leader uses the same node order for all its gangs
 	c.whilePreempted(func() { c.upgradeNode(members[1].NodeName) })
-	c.succeedsAs(victim, 2, load.video)
+	c.requireReferenceVideo(victim, 2, load.video)
 	if first := c.status(victim).Attempts[0]; first.SavedStep == 0 {
 		c.t.Errorf("the preempted attempt left no checkpoint: %+v", first)
 	}
 	imageRunsOnBoth()
-	c.resumesMixedCheckpoint(func() { c.upgradeNode(members[0].NodeName) })
+	c.testResumesMixedCheckpoint(func() { c.upgradeNode(members[0].NodeName) })
 
 	c.t.Log("checking the result")
-	c.contains(c.run("gangd", "doctor"), "No problems found.")
-	c.keepsSaving(load)
+	c.requireContains(c.run("gangd", "doctor"), "No problems found.")
+	c.requireStillSaving(load)
 	c.finishLoad(load)
 	c.awaitIdle(waitTimeout)
-	c.stillServes(released)
+	c.requireStillServed(released)
 }
 
 func (c *testCluster) runsReleasedPlugins(node string) bool {
 	return strings.Contains(c.node(node).Plugin, compat.PreviousRelease)
 }
 
-// resumesMixedCheckpoint runs a script on a released and a current keeper. The released keeper commits and prunes
-// checkpoints that share a file which the current keeper has uploaded only once.
-func (c *testCluster) resumesMixedCheckpoint(upgrade func()) {
+// testResumesMixedCheckpoint runs a script on a released and a current keeper. The released keeper commits and prunes
+// the checkpoints. They all share one file, which the current keeper has uploaded only once.
+func (c *testCluster) testResumesMixedCheckpoint(upgrade func()) {
 	const script = `cd $GANGD_CHECKPOINT_DIR
 		[ $GANGD_ATTEMPT = 1 ] || exec test "$(cat fixed/rank)" = $RANK -a -s saves/state
 		mkdir fixed saves; echo $RANK > fixed/rank; trap 'date +%N > saves/state' USR1
@@ -133,7 +133,7 @@ func (c *testCluster) resumesMixedCheckpoint(upgrade func()) {
 	}
 	c.whilePreempted(upgrade)
 	if s := c.awaitState(id, waitTimeout, gang.Succeeded); s.Attempt != 2 {
-		c.t.Errorf("attempts: %+v", s.Attempts)
+		c.t.Errorf("got attempts %+v, want two", s.Attempts)
 	}
 }
 
@@ -174,10 +174,10 @@ func (c releaseCluster) startCurrentAgent(name string) {
 	c.run("gangd", "validate", config)
 	launch := filepath.Join(c.dir, name, "launch")
 	must(c.t, os.WriteFile(launch, []byte(strings.Replace(c.readText(launch), releaseBinaries, ".bin", 1)), 0o644))
-	c.agent("start", name)
-	exe, err := os.Readlink("/proc/" + c.agent("pid", name) + "/exe")
+	c.controlAgent("start", name)
+	exe, err := os.Readlink("/proc/" + c.controlAgent("pid", name) + "/exe")
 	if err != nil || strings.Contains(exe, releaseBinaries) {
-		c.t.Fatalf("the agent runs %s: %v", exe, err)
+		c.t.Fatalf("the agent runs %s (error %v), want the current binary", exe, err)
 	}
 }
 
@@ -191,12 +191,12 @@ func (c *testCluster) upgradeNode(name string) {
 		must(c.t, os.Remove(installed))
 		must(c.t, os.WriteFile(installed, []byte(c.readText(c.root, ".bin", plugin)), 0o755))
 	}
-	c.agent("stop", name)
+	c.controlAgent("stop", name)
 	c.eraseDeadPluginPIDs(name)
-	c.agent("start", name)
+	c.controlAgent("start", name)
 	c.eventually(waitTimeout, name+" runs the new driver", func() string {
 		if c.runsReleasedPlugins(name) {
-			return "it runs the released one"
+			return "the node still runs the released driver"
 		}
 		return c.notReadyReason(name)
 	})
@@ -253,10 +253,10 @@ func (c *testCluster) servedInterface() servedNames {
 	return served
 }
 
-// stillServes requires that the release's routes, fields, metric types and metric labels still exist. A metric with
-// labels is absent while it has no series, such as gangd_warm_lanes without an idle lane. Package compat checks that
-// its name remains.
-func (c *testCluster) stillServes(released servedNames) {
+// requireStillServed requires that the release's routes, fields, metric types and metric labels still exist. A metric
+// with labels is absent while it has no series, such as gangd_warm_lanes without an idle lane. Package compat checks
+// that its name remains.
+func (c *testCluster) requireStillServed(released servedNames) {
 	current := c.servedInterface()
 	for _, item := range released.api {
 		if _, found := slices.BinarySearch(current.api, item); !found {
@@ -264,15 +264,15 @@ func (c *testCluster) stillServes(released servedNames) {
 		}
 	}
 	var absent []string
-	for name, was := range released.metricTypes {
-		is := current.metricTypes[name]
+	for name, releasedType := range released.metricTypes {
+		currentType := current.metricTypes[name]
 		labels := released.metricLabels[name]
-		if is == "" && labels != nil {
+		if currentType == "" && labels != nil {
 			absent = append(absent, name)
 			continue
 		}
-		if is != was || slices.ContainsFunc(labels, func(label string) bool { return !slices.Contains(current.metricLabels[name], label) }) {
-			c.t.Errorf("%s was a %s by %v, and is a %q by %v", name, was, labels, is, current.metricLabels[name])
+		if currentType != releasedType || slices.ContainsFunc(labels, func(label string) bool { return !slices.Contains(current.metricLabels[name], label) }) {
+			c.t.Errorf("metric %s was a %s with labels %v, and is a %q with labels %v", name, releasedType, labels, currentType, current.metricLabels[name])
 		}
 	}
 	c.t.Logf("compared %d routes and fields, and %d metrics except %v", len(released.api), len(released.metricTypes), absent)
@@ -310,7 +310,7 @@ func (c releaseCluster) runPipelineWithReleasedCLI() {
 	if merged := c.readText(dir, "out/merged"); merged != "weights and upload\n" {
 		c.t.Errorf("the pipeline's output is %q", merged)
 	}
-	c.contains(c.run(cli, "logs", "-f", "merge"), "weights and upload")
+	c.requireContains(c.run(cli, "logs", "-f", "merge"), "weights and upload")
 	for _, command := range []string{
 		"status", "explain merge", "nodes", "shares", "usage", "pools", "model status upgrade", "quarantine", "maintenance", "token list",
 	} {

@@ -45,12 +45,14 @@ func (f agentFile) reload(blocks string, replacements ...string) {
 	}
 	before := reloads()
 	must(t, os.WriteFile(f.path, []byte(strings.NewReplacer(replacements...).Replace(f.original)+"\n"+blocks+"\n"), 0o644))
-	pid, err := strconv.Atoi(f.c.agent("pid", f.agent))
+	pid, err := strconv.Atoi(f.c.controlAgent("pid", f.agent))
 	must(t, err)
 	must(t, syscall.Kill(pid, syscall.SIGHUP))
 	f.c.eventually(waitTimeout, f.agent+" reloads", func() string { return missingUnless(reloads() > before, "nothing is logged") })
 }
 
+// missingUnless returns a result for the callback of eventually: "" if done is true, and otherwise the formatted
+// description of what is missing.
 func missingUnless(done bool, format string, args ...any) string {
 	if done {
 		return ""
@@ -58,8 +60,8 @@ func missingUnless(done bool, format string, args ...any) string {
 	return fmt.Sprintf(format, args...)
 }
 
-// doctorReports waits until exactly count of doctor's findings contain the text.
-func (c *testCluster) doctorReports(count int, text string) {
+// awaitFindingCount waits until exactly count of doctor's findings contain the text.
+func (c *testCluster) awaitFindingCount(count int, text string) {
 	c.t.Helper()
 	c.eventually(waitTimeout, fmt.Sprintf("doctor reports %q %d times", text, count), func() string {
 		var report client.Report
@@ -88,7 +90,7 @@ func (c *testCluster) submitSteadily(tenant string) (stop func() []gang.ID) {
 	for i := range accepted {
 		workers.Go(func() {
 			for {
-				out, err := api.SubmitFile(c.t.Context(), []byte(gangFile("steady", shape(1, 1, fmt.Sprintf("tenant = %q", tenant)), brief)))
+				out, err := api.SubmitFile(c.t.Context(), []byte(gangFile("steady", shape(1, 1, fmt.Sprintf("tenant = %q", tenant)), briefParams)))
 				if err != nil {
 					c.t.Errorf("submit during a reload: %v", err)
 					return
@@ -120,9 +122,9 @@ func awaitGang(t testing.TB, api *client.Client, id string) error {
 	return err
 }
 
-// reloadUnderLoad changes a quota while another tenant keeps submitting. The cluster's
-// cleanup replays the recording across these reloads.
-func reloadUnderLoad(t *testing.T, c *testCluster) {
+// testReloadUnderLoad changes a quota while another tenant keeps submitting. The cluster's cleanup replays the
+// recording across these reloads.
+func testReloadUnderLoad(t *testing.T, c *testCluster) {
 	t.Cleanup(c.cancelAll)
 	file := c.configOf("gangd-0")
 	stop := c.submitSteadily("steady")
@@ -130,31 +132,31 @@ func reloadUnderLoad(t *testing.T, c *testCluster) {
 	capped := func(params string) gang.ID {
 		return c.submit(gangFile("capped", shape(1, 1, `tenant = "capped"`), params))
 	}
-	overQuota := func(id gang.ID) {
+	awaitQuotaWait := func(id gang.ID) {
 		t.Helper()
 		c.eventually(waitTimeout, "the gang waits for its quota", func() string {
 			s := c.status(id)
-			return missingUnless(s.Code == client.WaitQuota, "it is %s: %s", s.State, s.Reason)
+			return missingUnless(s.Code == client.WaitQuota, "the gang is %s: %s", s.State, s.Reason)
 		})
 	}
 
 	file.reload(quotaBlock(1))
-	first, second := capped(long), capped(long)
-	overQuota(second)
+	first, second := capped(longParams), capped(longParams)
+	awaitQuotaWait(second)
 
 	file.reload(quotaBlock(2) + "\n" + `tenant "typo" { weight = "heavy" }`)
-	c.doctorReports(1, "Invalid weight")
-	overQuota(second)
+	c.awaitFindingCount(1, "Invalid weight")
+	awaitQuotaWait(second)
 
 	file.reload(quotaBlock(2) + "\nlog_json = true")
 	c.awaitState(first, waitTimeout, gang.Running)
 	c.awaitState(second, waitTimeout, gang.Running)
-	c.doctorReports(1, "need a restart: log_json")
-	c.doctorReports(0, "reload failed")
+	c.awaitFindingCount(1, "need a restart: log_json")
+	c.awaitFindingCount(0, "reload failed")
 
 	file.reload(quotaBlock(1))
-	third := capped(brief)
-	overQuota(third)
+	third := capped(briefParams)
+	awaitQuotaWait(third)
 	for _, id := range []gang.ID{first, second} {
 		c.awaitState(id, waitTimeout, gang.Running) // they keep running above the lowered quota
 	}
@@ -187,8 +189,8 @@ func (c *testCluster) requireLedgerMatches(tenant string, all ...gang.ID) {
 	})
 }
 
-// reloadVideos changes prices, moderation and a budget while a video is in progress.
-func reloadVideos(t *testing.T, c *testCluster) {
+// testReloadVideos changes prices, moderation and a budget while a video is in progress.
+func testReloadVideos(t *testing.T, c *testCluster) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*waitTimeout)
 	defer cancel()
 	api := c.clientAs("operator.token")
@@ -198,11 +200,11 @@ func reloadVideos(t *testing.T, c *testCluster) {
 	accepted, err := api.CreateVideo(ctx, request, "")
 	must(t, err)
 
-	policy := c.write("policy.hcl", `category "animals" { terms = ["walrus"] }`)
+	policy := c.writeFile("policy.hcl", `category "animals" { terms = ["walrus"] }`)
 	c.configOf("gangd-0").reload("tenant \"repriced\" {\n videos { spend_per_day = \"1\" }\n}",
 		`"0.001"`, `"2"`, `default = "ddim"`, fmt.Sprintf("default = \"ddim\"\nmoderation = %q", policy))
 	if _, err := api.CreateVideo(ctx, request, ""); client.ErrorCode(err) != client.CodeInsufficientQuota {
-		t.Errorf("a video at the new price, above the new budget: %v", err)
+		t.Errorf("a video at the new price, above the new budget: got %v, want insufficient quota", err)
 	}
 	forbidden, err := api.CreateVideo(ctx, client.VideoRequest{Prompt: "a walrus"}, "")
 	must(t, err)
@@ -218,39 +220,40 @@ func reloadVideos(t *testing.T, c *testCluster) {
 	}
 }
 
-// reloadMinWarm checks that a new min_warm opens lanes.
-func reloadMinWarm(_ *testing.T, c *testCluster) {
-	c.awaitState(c.submit(gangFile("first", shape(1, 1, `model = "prewarmed"`), brief)), waitTimeout, gang.Succeeded)
+// testReloadMinWarm checks that a new min_warm opens lanes.
+func testReloadMinWarm(_ *testing.T, c *testCluster) {
+	c.awaitState(c.submit(gangFile("first", shape(1, 1, `model = "prewarmed"`), briefParams)), waitTimeout, gang.Succeeded)
 	c.configOf("gangd-0").reload(`model "prewarmed" { min_warm = 2 }`)
 	c.eventually(2*waitTimeout, "two lanes are warm", func() string {
 		lanes := c.metric(0, `gangd_warm_lanes{model="prewarmed"}`)
-		return missingUnless(lanes >= 2, "%v are", lanes)
+		return missingUnless(lanes >= 2, "%v lanes are warm", lanes)
 	})
 }
 
-// reloadFollowers checks that doctor notices a partial reload, and that a complete one survives a failover.
-func reloadFollowers(t *testing.T, c *testCluster) {
+// testReloadFollowers checks that doctor notices if only some agents have a new configuration, and that a
+// configuration that all agents have survives a failover.
+func testReloadFollowers(t *testing.T, c *testCluster) {
 	var files []agentFile
 	for i := range chaosAgents {
 		files = append(files, c.configOf(fmt.Sprint("gangd-", i)))
 		files[i].reload(quotaBlock(10 + i))
 	}
-	c.doctorReports(chaosAgents-1, "differs from that of the leader")
+	c.awaitFindingCount(chaosAgents-1, "differs from that of the leader")
 	for _, f := range files {
 		f.reload(quotaBlock(5))
 	}
-	c.doctorReports(0, "differs from that of the leader")
+	c.awaitFindingCount(0, "differs from that of the leader")
 
 	var report client.Report
-	c.eventually(waitTimeout, "the leader answers", func() string {
+	c.eventually(waitTimeout, "the leader responds", func() string {
 		err := c.get("/v1/doctor", &report)
 		return missingUnless(err == nil, "%v", err)
 	})
 	leader := slices.IndexFunc(files, func(f agentFile) bool { return f.agent == report.By })
 	survivor := *c
-	survivor.gangd = c.addressOf((leader + 1) % chaosAgents)
-	c.agent("stop", report.By)
-	defer c.agent("start", report.By)
+	survivor.gangdURL = c.addressOf((leader + 1) % chaosAgents)
+	c.controlAgent("stop", report.By)
+	defer c.controlAgent("start", report.By)
 	c.eventually(waitTimeout, "the next leader has the quota", func() string {
 		share, err := survivor.tenantShare("capped")
 		return missingUnless(share.MaxGPUs == 5, "%+v, %v", share, err)

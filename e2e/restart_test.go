@@ -27,8 +27,8 @@ func (c *testCluster) loadingTemplate() string {
 	return name
 }
 
-// survivesGangdRestart stops and restarts gangd while one gang runs, another is launching and two wait.
-func (c *testCluster) survivesGangdRestart(t *testing.T, want referenceVideo) {
+// testSurvivesGangdRestart stops and restarts gangd while one gang runs, another is launching and two wait.
+func (c *testCluster) testSurvivesGangdRestart(t *testing.T, want referenceVideo) {
 	random := rand.New(rand.NewPCG(soak.Seed(t), 0))
 	within := func(limit time.Duration) time.Duration { return time.Duration(random.Int64N(int64(limit))) }
 	for _, end := range sample(1, []struct {
@@ -41,17 +41,17 @@ func (c *testCluster) survivesGangdRestart(t *testing.T, want referenceVideo) {
 	}) {
 		t.Run(fmt.Sprintf("%s after %s", end.verb, end.after.Round(time.Millisecond)), func(t *testing.T) {
 			c := c.with(t)
-			running := c.submit(want.gang("running", 150*time.Millisecond))
+			running := c.submit(want.gangFile("running", 150*time.Millisecond))
 			before := c.awaitProgress(running)
 			ranks := c.ranks(before)
 			waiting := c.submitTogether("launching", "second", "third")
 			<-time.After(end.after) // a fixed delay, because the test varies the moment of the restart
 			states := c.states(waiting)
 			began := time.Now()
-			c.agent(end.verb, "gangd-0")
+			c.controlAgent(end.verb, "gangd-0")
 			ended := time.Since(began)
-			c.agent("start", "gangd-0")
-			t.Logf("gangd ended within %s and led again after %s; what waited was %v", ended.Round(10*time.Millisecond), time.Since(began).Round(10*time.Millisecond), states)
+			c.controlAgent("start", "gangd-0")
+			t.Logf("gangd ended within %s and led again after %s; the other gangs were %v", ended.Round(10*time.Millisecond), time.Since(began).Round(10*time.Millisecond), states)
 			// The gang may have finished by now, but no rank was replaced.
 			for _, pid := range pids(c.ranks(before)) {
 				if !slices.Contains(pids(ranks), pid) {
@@ -59,7 +59,7 @@ func (c *testCluster) survivesGangdRestart(t *testing.T, want referenceVideo) {
 				}
 			}
 			c.requireRunOnceInOrder(waiting)
-			c.succeedsAs(running, 1, want)
+			c.requireReferenceVideo(running, 1, want)
 			c.awaitIdle(time.Minute)
 		})
 	}
@@ -87,7 +87,7 @@ func (c *testCluster) submitTogether(names ...string) []gang.ID {
 		ids = append(ids, gang.ID(id))
 	}
 	if len(ids) != len(names) {
-		c.t.Fatalf("%d gangs were accepted as %v", len(names), ids)
+		c.t.Fatalf("submitted %d gangs, but got the IDs %v", len(names), ids)
 	}
 	return ids
 }
@@ -103,12 +103,12 @@ func (c *testCluster) requireRunOnceInOrder(ids []gang.ID) {
 			c.requireLanesOpenedOnce()
 			s = c.status(id)
 			if !s.State.Terminal() {
-				return fmt.Sprintf("it is %s (attempt %d): %s%s", s.State, s.Attempt, s.Why, s.Reason)
+				return fmt.Sprintf("the gang is %s (attempt %d): %s%s", s.State, s.Attempt, s.Why, s.Reason)
 			}
 			return ""
 		})
 		if s.State != gang.Succeeded || s.Attempt != 1 {
-			c.t.Fatalf("gang %s is %s at attempt %d: %s", id, s.State, s.Attempt, s.Why)
+			c.t.Fatalf("gang %s is %s at attempt %d, want success in the first: %s", id, s.State, s.Attempt, s.Why)
 		}
 		for _, m := range s.Members {
 			c.requireAllocatedOnce(m.Lane)
@@ -116,7 +116,7 @@ func (c *testCluster) requireRunOnceInOrder(ids []gang.ID) {
 		decided = append(decided, s.Times.Decided)
 	}
 	if !slices.IsSorted(decided) {
-		c.t.Errorf("the turns of gangs %v came at %v", ids, decided)
+		c.t.Errorf("gangs %v were placed at the times %v, want them in order", ids, decided)
 	}
 }
 
@@ -141,13 +141,13 @@ func (c *testCluster) requireAllocatedOnce(lane gang.LaneID) {
 	c.t.Helper()
 	stubs, _, err := c.nomad.Allocations().List(nil)
 	must(c.t, err)
-	var of []string
+	var allocations []string
 	for _, a := range stubs {
 		if strings.Contains(a.JobID, string(lane)) {
-			of = append(of, a.ID)
+			allocations = append(allocations, a.ID)
 		}
 	}
-	if len(of) != 1 {
-		c.t.Errorf("lane %s has the allocations %v", lane, of)
+	if len(allocations) != 1 {
+		c.t.Errorf("lane %s has the allocations %v, want one", lane, allocations)
 	}
 }

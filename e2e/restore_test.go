@@ -15,11 +15,11 @@ import (
 // operator follows gangd doctor's advice.
 func TestRestore(t *testing.T) {
 	waitInQueue(t)
-	c := start(t, options{base: 9600, clients: 2, agents: 2})
+	c := startCluster(t, clusterOptions{basePort: 9600, clients: 2, agents: 2})
 	snapshot := filepath.Join(c.t.TempDir(), "backup.snap")
-	old := c.awaitState(c.submit(gangFile("old", shape(8, 8), long)), waitTimeout, gang.Running)
+	old := c.awaitState(c.submit(gangFile("old", shape(8, 8), longParams)), waitTimeout, gang.Running)
 	c.run("consul", "snapshot", "save", snapshot)
-	submitNewer := func() gang.ID { // with the same idempotency key each time, as a handle does
+	submitNewer := func() gang.ID { // submits with the same idempotency key each time, as a handle does
 		var accepted struct{ Gangs []ganginfo.Status }
 		request := `{"name": "newer", "template": "ddim", "gpus": 8, "gpus_per_node": 8, "params": {"frames": 8, "clips": 2, "width": 64, "height": 64, "prompt": "a boat", "steps": 1000, "step_ms": 300}}`
 		c.eventually(waitTimeout, "the leader accepts the gang", func() string { // a new leader reconciles first
@@ -32,7 +32,7 @@ func TestRestore(t *testing.T) {
 	requireRanks := func(s ganginfo.Status, want int) {
 		c.t.Helper()
 		c.eventually(waitTimeout, "the ranks of "+string(s.ID), func() string {
-			return missingUnless(len(c.ranks(s)) == want, "%d run, want %d", len(c.ranks(s)), want)
+			return missingUnless(len(c.ranks(s)) == want, "%d ranks run, want %d", len(c.ranks(s)), want)
 		})
 	}
 	const waiting = "no records under consul.prefix, but"
@@ -45,14 +45,14 @@ func TestRestore(t *testing.T) {
 	again := submitNewer()
 	c.eventually(waitTimeout, "the resubmitted gang waits for the unrecorded attempt", func() string {
 		s := c.status(again)
-		return missingUnless(strings.Contains(s.Reason, "no record"), "%s", describe(s))
+		return missingUnless(strings.Contains(s.Reason, "no record"), "%s", describeGang(s))
 	})
-	c.doctorFixes(1)
+	c.requireDoctorFixes(1)
 	requireRanks(newer, 0)
 	c.awaitState(again, waitTimeout, gang.Running)
 	c.cancel(again)
 	requireRanks(old, 8)
-	c.awaitState(c.submit(gangFile("next", shape(8, 8), brief)), waitTimeout, gang.Succeeded)
+	c.awaitState(c.submit(gangFile("next", shape(8, 8), briefParams)), waitTimeout, gang.Succeeded)
 	if s := c.status(old.ID); s.State != gang.Running || s.Attempt != 1 {
 		c.t.Errorf("the recorded gang is %s in attempt %d: %s", s.State, s.Attempt, s.Why)
 	}
@@ -62,7 +62,7 @@ func TestRestore(t *testing.T) {
 	c.eventually(2*waitTimeout, "doctor advises a command", func() string {
 		advice, _ := c.tryRun("gangd", "doctor")
 		command = regexp.MustCompile(waiting + ".*`(nomad job status[^`]*)`").FindStringSubmatch(advice)
-		return missingUnless(command != nil, "it prints %s", advice)
+		return missingUnless(command != nil, "the output is %s", advice)
 	})
 	requireRanks(old, 8)
 	stop := exec.Command("sh", "-c", `PATH="$0:$PATH"; `+command[1], c.bin)
@@ -75,5 +75,5 @@ func TestRestore(t *testing.T) {
 		out, err := c.tryRun("gangd", "nodes")
 		return missingUnless(err == nil && strings.Count(out, "ready") == 2, "%s", out)
 	})
-	c.awaitState(c.submit(gangFile("fresh", shape(16, 8), brief)), waitTimeout, gang.Succeeded)
+	c.awaitState(c.submit(gangFile("fresh", shape(16, 8), briefParams)), waitTimeout, gang.Succeeded)
 }

@@ -49,17 +49,17 @@ job "results" {
   }
 }`
 
-// noResultIsLost runs programs that ignore GANGD_OUTPUT_DIR.
-func noResultIsLost(t *testing.T, c *testCluster) {
+// testNoResultIsLost runs programs that ignore GANGD_OUTPUT_DIR.
+func testNoResultIsLost(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	c.run("nomad", "job", "run", "-detach", "jobspecs/custom/custom.nomad.hcl")
 	c.run("nomad", "job", "run", "-detach", "jobspecs/jobspec/jobspec.nomad.hcl")
 	user := c.tenant("results-user")
 	user.env = append(user.env, "PATH="+c.bin+":"+os.Getenv("PATH"))
-	c.write("results.sh", resultsScript)
+	c.writeFile("results.sh", resultsScript)
 	submit := func(name, text string) string {
-		words := strings.Fields(user.run("gangd", "submit", "-detach", c.write(name, text)))
-		return words[len(words)-1] // after any notes
+		words := strings.Fields(user.run("gangd", "submit", "-detach", c.writeFile(name, text)))
+		return words[len(words)-1] // the ID follows any notes
 	}
 	wantFiles := func(dir string, names ...string) {
 		t.Helper()
@@ -80,17 +80,17 @@ func noResultIsLost(t *testing.T, c *testCluster) {
 
 	first := submit("first.gang.hcl", fmt.Sprintf(resultsGang, "checkpoint", ""))
 	c.awaitState(gang.ID(first), waitTimeout, gang.Succeeded)
-	wantOutput(t, user.run("gangd", "status", first), "gangd download -checkpoint "+first)
+	requireSubstrings(t, user.run("gangd", "status", first), "gangd download -checkpoint "+first)
 	wantFiles(download("-checkpoint", first), "model-0", "model-1")
 
 	dir := t.TempDir()
 	resumed := fmt.Sprintf(resultsGang, "checkpoint", fmt.Sprintf("checkpoint { resume_from = %q }", first))
-	user.run("gangd", "submit", "-o", dir, c.write("resumed.gang.hcl", resumed))
-	wantOutput(t, c.readFile(dir, "model-1"), "weights 1\nweights 1")
+	user.run("gangd", "submit", "-o", dir, c.writeFile("resumed.gang.hcl", resumed))
+	requireSubstrings(t, c.readFile(dir, "model-1"), "weights 1\nweights 1")
 
 	dir = t.TempDir()
-	output := user.run("gangd", "submit", "-o", dir, c.write("both.gang.hcl", fmt.Sprintf(resultsGang, "both", "")))
-	wantOutput(t, output, "with the final checkpoint")
+	output := user.run("gangd", "submit", "-o", dir, c.writeFile("both.gang.hcl", fmt.Sprintf(resultsGang, "both", "")))
+	requireSubstrings(t, output, "with the final checkpoint")
 	wantFiles(dir, "checkpoint", "model.pt")
 
 	job := submit("both.nomad.hcl", fmt.Sprintf(resultsJob, "both"))

@@ -17,7 +17,7 @@ import (
 // medians in milliseconds from the command's start: until the program starts, and until the command exits. For
 // comparison, tar-ms is a local copy of the same files through tar and gzip.
 func BenchmarkRun(b *testing.B) {
-	c := start(b, options{base: 5600, clients: 2, vars: map[string]string{"lane_idle": "5m"}})
+	c := startCluster(b, clusterOptions{basePort: 5600, clients: 2, vars: map[string]string{"lane_idle": "5m"}})
 	c.run("nomad", "job", "run", "-detach", "jobspecs/jobspec/jobspec.nomad.hcl")
 	memory := 1024
 	sameMemory := func() int { return memory }

@@ -66,7 +66,7 @@ print(json.load(open("transformers/checkpoint/checkpoint-300/trainer_state.json"
 			continue
 		}
 		if line := warning.FindString(output); line != "" {
-			t.Errorf("%s is correct, but got: %s", s.name, line)
+			t.Errorf("the correct script %s got a warning: %s", s.name, line)
 		}
 		if step := i.run(i.asUser("python", "-c", s.lastStep)); strings.TrimSpace(step) != "300" {
 			t.Errorf("%s delivered step %s, want 300", s.name, step)

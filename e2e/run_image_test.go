@@ -10,8 +10,8 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 )
 
-// runInAnImage uses `gangd run` with an image from a registry that requires a password, and with a host volume.
-func runInAnImage(t *testing.T, c *testCluster) {
+// testRunInImage uses `gangd run` with an image from a registry that requires a password, and with a host volume.
+func testRunInImage(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	c.run("nomad", "job", "run", "-detach", "-var", `volumes=["data"]`, "jobspecs/jobspec/jobspec.nomad.hcl")
 	allowDataVolume(t, c)
@@ -26,12 +26,12 @@ func runInAnImage(t *testing.T, c *testCluster) {
 
 	results := filepath.Join(t.TempDir(), "results")
 	stdout, _ := e.requireRun(0, inImage("-volume", "data:/data", "-o", results, "--", "sh", "train.sh", "${RANK}")...)
-	wantOutput(t, stdout, "mounted", " ${RANK}\n")
-	wantOutput(t, c.readFile(results, "model.pt"), "weights")
+	requireSubstrings(t, stdout, "mounted", " ${RANK}\n")
+	requireSubstrings(t, c.readFile(results, "model.pt"), "weights")
 
 	const variables = `echo "${LOCAL_RANK-omitted} ${GROUP_RANK-removed} $MASTER_PORT"`
 	stdout, _ = e.requireRun(0, inImage("-gpus", "2", "-env", "GROUP_RANK=", "-env", "MASTER_PORT=1", "--", "sh", "-c", variables)...)
-	wantOutput(t, stdout, "omitted removed 1\n")
+	requireSubstrings(t, stdout, "omitted removed 1\n")
 	e.requireRun(127, inImage("python")...)
 
 	cmd, keyboard, screen := e.startOnTerminal(inImage("-t", "-env", "PS1=ready>", "--", "sh")...)

@@ -91,8 +91,8 @@ func (e engineer) startOnTerminal(args ...string) (*exec.Cmd, io.Writer, *bufio.
 	return cmd, terminal, bufio.NewReader(terminal)
 }
 
-// runCommands covers `gangd run`, with a tenant's token and the shipped template.
-func runCommands(t *testing.T, c *testCluster) {
+// testRunCommands covers `gangd run`, with a tenant's token and the shipped template.
+func testRunCommands(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	c.run("nomad", "job", "run", "-detach", "jobspecs/jobspec/jobspec.nomad.hcl")
 	user := c.tenant("run-user")
@@ -103,22 +103,22 @@ func runCommands(t *testing.T, c *testCluster) {
 		name string
 		run  func(engineer)
 	}{
-		{"arguments arrive unchanged", engineer.passesArguments},
-		{"once for each node or GPU", engineer.choosesProcesses},
-		{"exit codes", engineer.exitsLikeTheProgram},
-		{"an array", engineer.runsAnArray},
-		{"a crash keeps the last save", engineer.keepsTheLastSave},
-		{"a lost member is retried", engineer.survivesALoss},
-		{"Ctrl-C cancels", engineer.interrupts},
-		{"a shell", engineer.opensAShell},
-		{"a shell ends with its connection", engineer.losesTheConnection},
+		{"arguments arrive unchanged", engineer.testPassesArguments},
+		{"once for each node or GPU", engineer.testProcessesFlag},
+		{"exit codes", engineer.testExitCodes},
+		{"an array", engineer.testArray},
+		{"a crash keeps the last save", engineer.testKeepsLastSave},
+		{"a lost member is retried", engineer.testRetriesLostMember},
+		{"Ctrl-C cancels", engineer.testCtrlCCancels},
+		{"a shell", engineer.testShell},
+		{"a shell ends with its connection", engineer.testShellEndsWithConnection},
 	} {
 		t.Run(tc.name, func(t *testing.T) { tc.run(newEngineer(t, user, files)) })
 	}
 	c.awaitIdle(waitTimeout)
 }
 
-func (e engineer) passesArguments() {
+func (e engineer) testPassesArguments() {
 	args := []string{"a b", `"it's"`, "$HOME", "${RANK}", "$${RANK}", "${gangd.RANK}", "${NOMAD_TASK_DIR}", "%{if}", `\n`, "", "-h", "é\tz"}
 	results := filepath.Join(e.t.TempDir(), "results")
 	options := []string{"-gpus", "2", "-env", "PLAIN=${RANK}", "-secret-env", "TOKEN", "-o", results, "--", "sh", "show.sh"}
@@ -132,31 +132,31 @@ func (e engineer) passesArguments() {
 	if stdout != string(want) {
 		e.t.Errorf("the gang printed\n%s\nand a local run\n%s", stdout, want)
 	}
-	wantOutput(e.t, stderr, "\nremark\n", "==> show-")
-	wantOutput(e.t, e.readFile(results, "secret.out"), "${RANK} is secret")
-	wantOutput(e.t, e.readFile(results, "model.pt"), "weights")
-	wantOutput(e.t, e.readFile(results, "checkpoint/last.ckpt"), "state")
+	requireSubstrings(e.t, stderr, "\nremark\n", "==> show-")
+	requireSubstrings(e.t, e.readFile(results, "secret.out"), "${RANK} is secret")
+	requireSubstrings(e.t, e.readFile(results, "model.pt"), "weights")
+	requireSubstrings(e.t, e.readFile(results, "checkpoint/last.ckpt"), "state")
 	if lower := strings.ToLower(stderr); strings.Contains(lower, "warning") || strings.Contains(lower, "note:") {
-		e.t.Errorf("a correct job is lectured:\n%s", stderr)
+		e.t.Errorf("a correct job got a warning or a note:\n%s", stderr)
 	}
 }
 
-func (e engineer) choosesProcesses() {
+func (e engineer) testProcessesFlag() {
 	const script = `echo "$NODE_RANK: $RANK/$WORLD_SIZE local=${LOCAL_RANK-none} torchrun=${PET_NNODES-}x${PET_NPROC_PER_NODE-}"`
 	for processes, want := range map[string][]string{
 		"node": {"0: / local=none torchrun=2x2", "1: / local=none torchrun=2x2"},
 		"gpu":  {"0: 0/4 local=0 torchrun=x", "0: 1/4 local=1 torchrun=x", "1: 2/4 local=0 torchrun=x", "1: 3/4 local=1 torchrun=x"},
 	} {
 		stdout, _ := e.requireRun(0, "-gpus", "4", "-nodes", "2", "-processes", processes, "--", "sh", "-c", script)
-		wantOutput(e.t, stdout, want...)
+		requireSubstrings(e.t, stdout, want...)
 		if strings.Count(stdout, "\n") != len(want) {
-			e.t.Errorf("-processes %s printed:\n%s", processes, stdout)
+			e.t.Errorf("-processes %s printed the wrong number of lines:\n%s", processes, stdout)
 		}
 	}
 }
 
-// exitsLikeTheProgram expects the exit codes that a shell would report.
-func (e engineer) exitsLikeTheProgram() {
+// testExitCodes expects the exit codes that a shell would report.
+func (e engineer) testExitCodes() {
 	for code, args := range map[int][]string{
 		7:   {"-nodes", "2", "--", "sh", "-c", `[ "$NODE_RANK" = 0 ] && exec sleep 600; exit 7`},
 		127: {"no-such-program"},
@@ -164,32 +164,32 @@ func (e engineer) exitsLikeTheProgram() {
 	} {
 		_, stderr := e.requireRun(code, args...)
 		if s := e.status(acceptedID(e.t, stderr)); s.State != gang.Failed || s.Attempt != 1 {
-			e.t.Errorf("%q is %s in attempt %d", args, s.State, s.Attempt)
+			e.t.Errorf("%q is %s in attempt %d, want it failed in the first", args, s.State, s.Attempt)
 		}
 	}
 }
 
-func (e engineer) runsAnArray() {
+func (e engineer) testArray() {
 	results := filepath.Join(e.t.TempDir(), "new/results")
 	const script = `echo "$GANGD_ARRAY_INDEX" >index; exit $((GANGD_ARRAY_INDEX * 7))`
 	e.requireRun(7, "-array", "0-2", "-o", results, "--", "sh", "-c", script)
-	wantOutput(e.t, e.readFile(results, "0/index"), "0")
+	requireSubstrings(e.t, e.readFile(results, "0/index"), "0")
 }
 
-func (e engineer) keepsTheLastSave() {
+func (e engineer) testKeepsLastSave() {
 	_, stderr := e.requireRun(1, "-checkpoint", "--", "sh", "-c", `echo weights >"$GANGD_CHECKPOINT_DIR/model"; exit 1`)
 	dir := e.t.TempDir()
 	e.run("gangd", "download", "-partial", string(acceptedID(e.t, stderr)), dir)
-	wantOutput(e.t, e.readFile(dir, "model"), "weights")
+	requireSubstrings(e.t, e.readFile(dir, "model"), "weights")
 }
 
-func (e engineer) survivesALoss() {
+func (e engineer) testRetriesLostMember() {
 	cmd, _, screen := e.startOnTerminal("sh", "-c", `echo "try-$GANGD_ATTEMPT $PPID."; [ "$GANGD_ATTEMPT" = 2 ] || exec sleep 600`)
 	readUntil(e.t, screen, "try-1 ")
 	keeper, err := strconv.Atoi(strings.TrimSuffix(readUntil(e.t, screen, "."), "."))
 	must(e.t, err)
 	if !slices.ContainsFunc(e.keepers(), func(p process) bool { return p.pid == keeper }) {
-		e.t.Fatalf("the rank's parent %d is no keeper of this cluster", keeper)
+		e.t.Fatalf("the rank's parent %d is not a keeper of this cluster", keeper)
 	}
 	must(e.t, syscall.Kill(keeper, syscall.SIGKILL))
 	readUntil(e.t, screen, "try-2")
@@ -197,19 +197,19 @@ func (e engineer) survivesALoss() {
 	must(e.t, cmd.Wait())
 }
 
-func (e engineer) interrupts() {
+func (e engineer) testCtrlCCancels() {
 	cmd, keyboard, screen := e.startOnTerminal("sh", "-c", "echo working; exec sleep 600")
 	id := acceptedID(e.t, readUntil(e.t, screen, "working"))
 	_, _ = io.WriteString(keyboard, "\x03")
 	readUntil(e.t, screen, "cancelled")
 	_ = cmd.Wait()
 	if cmd.ProcessState.ExitCode() != 130 {
-		e.t.Errorf("after Ctrl-C: %v", cmd.ProcessState)
+		e.t.Errorf("after Ctrl-C: got %v, want exit code 130", cmd.ProcessState)
 	}
 	e.awaitState(id, waitTimeout, gang.Cancelled)
 }
 
-func (e engineer) opensAShell() {
+func (e engineer) testShell() {
 	results := filepath.Join(e.t.TempDir(), "results")
 	cmd, keyboard, screen := e.startOnTerminal("-t", "-nodes", "2", "-env", "PS1=ready>", "-o", results, "--", "sh")
 	id := acceptedID(e.t, readUntil(e.t, screen, "ready>"))
@@ -217,21 +217,21 @@ func (e engineer) opensAShell() {
 	rest, _ := io.ReadAll(screen) // ends with EIO
 	_ = cmd.Wait()
 	if cmd.ProcessState.ExitCode() != 3 {
-		e.t.Fatalf("%v after:\n%s", cmd.ProcessState, rest)
+		e.t.Fatalf("got %v, want exit code 3; the terminal shows:\n%s", cmd.ProcessState, rest)
 	}
-	wantOutput(e.t, string(rest), "show.sh")
-	wantOutput(e.t, e.readFile(results, "size"), "31 97")
+	requireSubstrings(e.t, string(rest), "show.sh")
+	requireSubstrings(e.t, e.readFile(results, "size"), "31 97")
 	if s := e.status(id); !s.State.Terminal() || s.Spec.MaxRun != 4*time.Hour {
-		e.t.Errorf("the gang is %s, with the time limit %s", s.State, s.Spec.MaxRun)
+		e.t.Errorf("the gang is %s, with the time limit %s; want it ended, with a limit of 4h", s.State, s.Spec.MaxRun)
 	}
 }
 
-func (e engineer) losesTheConnection() {
+func (e engineer) testShellEndsWithConnection() {
 	cmd, _, screen := e.startOnTerminal("-t", "-env", "PS1=ready>", "--", "sh")
 	id := acceptedID(e.t, readUntil(e.t, screen, "ready>"))
 	must(e.t, cmd.Process.Kill())
 	_ = cmd.Wait()
 	if s := e.awaitState(id, waitTimeout, gang.Failed); s.Attempt != 1 {
-		e.t.Errorf("the gang ended in attempt %d", s.Attempt)
+		e.t.Errorf("the gang ended in attempt %d, want 1", s.Attempt)
 	}
 }

@@ -66,14 +66,14 @@ func (s *batchSystem) preemptTraining(after time.Duration, options string) preem
 	s.await("training has started", func() bool { return len(p.trainer.events("start")) == s.nodes })
 	time.Sleep(after)
 	p.submitted = float64(time.Now().UnixMicro()) / 1e6
-	p.draftWait = s.timeStamps(8*s.nodes, func(stamp string) { s.wide(stamp, "production", false) })
+	p.draftWait = s.timeUntilRun(8*s.nodes, func(stamp string) { s.submitWide(stamp, "production", false) })
 	return p
 }
 
 // endTraining cancels the job, and waits until the store is idle.
 func (s *batchSystem) endTraining(p preemptedTraining) {
 	s.shell(s.cancel+" "+p.id, "")
-	s.drain()
+	s.awaitAllEnded()
 	var before string
 	s.await("all uploads have ended", func() bool {
 		time.Sleep(2 * time.Second)

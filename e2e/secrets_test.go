@@ -24,14 +24,14 @@ printf "\n\r10%% $TOKEN\r20%% $TOKEN" >&2
 while :; do sleep 0.1; done
 `
 
-// secretsAreMasked makes a gang print its secret and fail, and searches for the value wherever output or failure
+// testSecretsAreMasked makes a gang print its secret and fail, and searches for the value wherever output or failure
 // reasons appear.
-func secretsAreMasked(t *testing.T, c *testCluster) {
+func testSecretsAreMasked(t *testing.T, c *testCluster) {
 	custom, err := os.ReadFile(filepath.Join(c.root, "jobspecs/custom/custom.nomad.hcl"))
 	must(t, err)
 	template := strings.NewReplacer(`job "custom"`, `job "leaky"`, "14336", "0").Replace(string(custom))
 	defer c.run("nomad", "job", "stop", "-purge", "-detach", "leaky")
-	c.run("nomad", "job", "run", "-detach", c.write("leaky.nomad.hcl", template))
+	c.run("nomad", "job", "run", "-detach", c.writeFile("leaky.nomad.hcl", template))
 	c.run("gangd", "token", "create", "-role", "viewer", "-out", filepath.Join(c.dir, "viewer"))
 	secret := rand.Text()
 	owner := c.tenant("leaky")
@@ -50,24 +50,24 @@ gang "leaky" {
 }`, leakingScript))
 	owner.awaitFirstAttemptLog(id, "20% ***")
 	allocation := c.status(id).Lanes[0].Allocation
-	nomadShows := func(text string, args ...string) {
+	awaitNomadOutput := func(text string, args ...string) {
 		c.eventually(waitTimeout, "Nomad shows "+text, func() string {
 			out := c.run("nomad", append([]string{"alloc"}, args...)...)
-			return missingUnless(strings.Contains(out, text), "it shows: %s", out)
+			return missingUnless(strings.Contains(out, text), "the output is: %s", out)
 		})
 	}
-	nomadShows("pieces ***", "logs", "-stderr", allocation)
+	awaitNomadOutput("pieces ***", "logs", "-stderr", allocation)
 	c.run("nomad", "alloc", "signal", "-s", "SIGHUP", allocation)
 	c.awaitState(id, waitTimeout, gang.Failed)
 	owner.awaitFirstAttemptLog(id, "KeyError: ***")
-	nomadShows("KeyError: ***", "logs", "-stderr", allocation)
-	nomadShows("exited with code 1", "status", allocation)
-	c.eventually(waitTimeout, "the webhook has the ending", func() string {
-		return missingUnless(strings.Contains(receiver.received(), "exited with code 1"), "it has not")
+	awaitNomadOutput("KeyError: ***", "logs", "-stderr", allocation)
+	awaitNomadOutput("exited with code 1", "status", allocation)
+	c.eventually(waitTimeout, "the webhook reports the gang's end", func() string {
+		return missingUnless(strings.Contains(receiver.received(), "exited with code 1"), "no event has the exit code")
 	})
 
 	status := owner.run("gangd", "status", "-json", string(id))
-	wantOutput(t, status, "(its last line: KeyError: ***)")
+	requireSubstrings(t, status, "(its last line: KeyError: ***)")
 	viewerStatus, err := c.runWithToken("viewer", "status", "-json", string(id))
 	must(t, err)
 	viewerList, err := c.runWithToken("viewer", "status", "-json")

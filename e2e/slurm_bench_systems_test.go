@@ -22,10 +22,10 @@ type batchSystem struct {
 	daemons *exec.Cmd
 	nodes   int
 
-	// wide submits a job with a rank for each GPU, and returns its ID. With fresh, the job cannot reuse anything from
-	// an earlier one.
-	wide  func(script, tier string, fresh bool) string
-	sweep func(script string, jobs int)
+	// submitWide submits a job with a rank for each GPU, and returns its ID. With fresh, the job cannot reuse
+	// anything from an earlier one.
+	submitWide  func(script, tier string, fresh bool) string
+	submitSweep func(script string, jobs int)
 	// train submits a fakeTrainer as a background job on all GPUs, and returns its ID.
 	train func(trainer fakeTrainer, options string) string
 	// store returns the directory in which saves become durable.
@@ -35,7 +35,7 @@ type batchSystem struct {
 }
 
 func newBatchSystem(b *testing.B, nodes int) *batchSystem {
-	dir, err := os.MkdirTemp("/var/lib", "gangd-bench-") // a gang has a /tmp of its own
+	dir, err := os.MkdirTemp("/var/lib", "gangd-bench-") // not in /tmp, because each gang has a private /tmp
 	must(b, err)
 	b.Cleanup(func() { os.RemoveAll(dir) })
 	must(b, os.Chmod(dir, 0o755))
@@ -66,7 +66,7 @@ func (s *batchSystem) start(daemons, ready string) {
 	s.daemons.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM, Setsid: true}
 	must(s.b, s.daemons.Start())
 	s.b.Cleanup(func() {
-		_ = s.daemons.Process.Signal(syscall.SIGTERM) // they may have failed
+		_ = s.daemons.Process.Signal(syscall.SIGTERM) // the daemons may have exited already
 		_ = s.daemons.Wait()
 	})
 	s.await("the cluster is ready", func() bool { return s.shell(ready+" || true", "") != "" })
@@ -86,14 +86,14 @@ func startGangd(b *testing.B, nodes int) *batchSystem {
 	submit := func(script, attributes string) string {
 		return s.shell("gangd submit -detach -", fmt.Sprintf("gang \"job\" {\ntemplate = \"custom\"\ncommand = \"sh\"\nargs = [\"-c\", %q]\n%s\n}", script, attributes))
 	}
-	s.wide = func(script, tier string, fresh bool) string {
+	s.submitWide = func(script, tier string, fresh bool) string {
 		attributes := fmt.Sprintf("gpus = %d\ntier = %q", 8*nodes, tier)
 		if fresh {
 			attributes += "\ntenant = \"t" + strings.ToLower(rand.Text()[:8]) + `"`
 		}
 		return submit(script, attributes)
 	}
-	s.sweep = func(script string, jobs int) { submit(script, fmt.Sprintf("gpus = 1\narray = \"1-%d\"", jobs)) }
+	s.submitSweep = func(script string, jobs int) { submit(script, fmt.Sprintf("gpus = 1\narray = \"1-%d\"", jobs)) }
 	s.train = func(trainer fakeTrainer, options string) string {
 		const run = "gangd run -detach -project= -gpus %d -nodes %d -tier background -checkpoint -- %s"
 		return s.shell(fmt.Sprintf(run, 8*nodes, nodes, trainer.command(options)), "")
@@ -144,7 +144,7 @@ exec %s'
 func startSlurm(b *testing.B) *batchSystem {
 	s := newBatchSystem(b, slurmNodes)
 	s.env = append(s.env, "SLURM_CONF="+s.dir+"/slurm.conf")
-	for gpu := range 8 { // Slurm requires a device file for each
+	for gpu := range 8 { // Slurm requires a device file for each GPU
 		must(b, unix.Mknod(fmt.Sprint(s.dir, "/gpu", gpu), unix.S_IFCHR|0o666, int(unix.Mkdev(1, 3))))
 	}
 	s.shell("cat >slurm.conf", strings.NewReplacer("DIR", s.dir, "HOST", s.shell("hostname -s", "")).Replace(slurmConfig))
@@ -153,10 +153,10 @@ func startSlurm(b *testing.B) *batchSystem {
 		until [ -S munge ]; do sleep 0.1; done
 		slurmctld -D & slurmd -D -N node1 & slurmd -D -N node2 &
 		trap wait TERM; wait`, "sinfo --noheader --states idle --format %D 2>&1 | grep -x 2")
-	s.wide = func(script, tier string, _ bool) string {
+	s.submitWide = func(script, tier string, _ bool) string {
 		return s.shell("sbatch --parsable --nodes 2 --ntasks-per-node 8 --gres gpu:8 --partition "+tier, "#!/bin/sh\nsrun sh -c '"+script+"'\n")
 	}
-	s.sweep = func(script string, jobs int) {
+	s.submitSweep = func(script string, jobs int) {
 		s.shell(fmt.Sprint("sbatch --gres gpu:1 --array 1-", jobs), "#!/bin/sh\n"+script+"\n")
 	}
 	s.train = func(trainer fakeTrainer, options string) string {

@@ -65,7 +65,7 @@ func (s *batchSystem) measureDraft(trainingTime time.Duration) map[string]float6
 func (s *batchSystem) measure() (map[string]float64, usageByPart) {
 	start := func(tier, then string, fresh bool) (id string, seconds float64) {
 		time.Sleep(rand.N(time.Second)) // Slurm schedules once a second
-		seconds = s.timeStamps(wideRanks, func(stamp string) { id = s.wide(stamp+then, tier, fresh) })
+		seconds = s.timeUntilRun(wideRanks, func(stamp string) { id = s.submitWide(stamp+then, tier, fresh) })
 		return id, seconds
 	}
 	figures := make(map[string]float64)
@@ -84,8 +84,8 @@ func (s *batchSystem) measure() (map[string]float64, usageByPart) {
 		})
 	}
 	before := s.usage()
-	figures["sweep, s"] = s.timeStamps(sweepJobs, func(stamp string) { s.sweep("sleep 1; "+stamp, sweepJobs) })
-	s.drain()
+	figures["sweep, s"] = s.timeUntilRun(sweepJobs, func(stamp string) { s.submitSweep("sleep 1; "+stamp, sweepJobs) })
+	s.awaitAllEnded()
 	parts := s.usage().since(before)
 	figures["sweep: CPU, s"] = parts.total().cpuSeconds
 	figures["sweep: memory afterwards, MiB"] = parts.total().memoryMiB
@@ -96,19 +96,20 @@ func (s *batchSystem) median(trial func() float64) float64 {
 	var all []float64
 	for range *slurmTrials {
 		all = append(all, trial())
-		s.drain()
+		s.awaitAllEnded()
 	}
 	return medianOf(all)
 }
 
 func medianOf(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
 
-func (s *batchSystem) drain() {
+func (s *batchSystem) awaitAllEnded() {
 	s.await("all jobs have ended", func() bool { return s.shell(s.active, "") == "" })
 }
 
-// timeStamps calls submit with a command that records the time. It returns the seconds until that command has run count times.
-func (s *batchSystem) timeStamps(count int, submit func(stamp string)) float64 {
+// timeUntilRun calls submit with a command that records the time. It returns the seconds until that command has run
+// count times.
+func (s *batchSystem) timeUntilRun(count int, submit func(stamp string)) float64 {
 	file, err := os.CreateTemp(s.dir, "stamps")
 	must(s.b, err)
 	defer file.Close()

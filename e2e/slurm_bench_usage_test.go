@@ -42,7 +42,7 @@ func (s *batchSystem) usage() usageByPart {
 	parts := make(usageByPart)
 	for p, stat := range s.processes() {
 		own, children := partOf(p)
-		memory, _ := p.ProcSMapsRollup() // zero if it has ended
+		memory, _ := p.ProcSMapsRollup() // zero if the process has ended
 		parts[own] = parts[own].plus(partUsage{1, stat.CPUTime(), float64(memory.Pss) / mib, float64(memory.Anonymous) / mib})
 		parts[children] = parts[children].plus(partUsage{cpuSeconds: float64(stat.CUTime+stat.CSTime) / ticksPerSecond})
 	}
@@ -55,7 +55,7 @@ func (s *batchSystem) processes() map[procfs.Proc]procfs.ProcStat {
 	must(s.b, err)
 	stats := make(map[int]procfs.ProcStat)
 	for _, p := range all {
-		stats[p.PID], _ = p.Stat() // zero if it has ended
+		stats[p.PID], _ = p.Stat() // zero if the process has ended
 	}
 	found := make(map[procfs.Proc]procfs.ProcStat)
 	for _, p := range all {
@@ -70,7 +70,7 @@ func (s *batchSystem) processes() map[procfs.Proc]procfs.ProcStat {
 
 // partOf returns the part that a process belongs to, and the part that its exited children belong to.
 func partOf(p procfs.Proc) (own, children string) {
-	args, _ := p.CmdLine()      // empty if it has ended
+	args, _ := p.CmdLine()      // empty if the process has ended
 	args = append(args, "", "") // so that both indexes exist
 	switch program, command := filepath.Base(args[0]), args[1]; {
 	case program == "gangd" && command == "agent":

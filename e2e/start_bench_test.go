@@ -26,7 +26,7 @@ const ranksPerNode = 8
 //   - ready-ms: until all its runners are ready
 //   - started-ms: until every member has been told to run
 func BenchmarkStart(b *testing.B) {
-	c := start(b, options{base: 5600, clients: 2})
+	c := startCluster(b, clusterOptions{basePort: 5600, clients: 2})
 	nodes := c.nodes()
 	dir := b.TempDir()
 	for i, n := range nodes {
@@ -100,7 +100,7 @@ func (c *testCluster) dispatchRaw(n int, dir string) (started, ready float64) {
 					return ""
 				}
 			}
-			return "its task has not ended"
+			return "the job's task has not ended"
 		})
 	}
 	return millis(last.Sub(began)), millis(lastReady.Sub(began))
@@ -124,7 +124,7 @@ func (c *testCluster) awaitRunners(n int, dir string) func() time.Time {
 			defer l.Close()
 			conn, _, err := l.Accept(ctx)
 			if err == nil {
-				_, err = conn.Receive() // ready follows hello
+				_, err = conn.Receive() // the runner's first message after hello is ready
 			}
 			results <- result{conn, time.Now(), err}
 		}()

@@ -10,18 +10,18 @@ import (
 
 // startGangsCluster starts four nodes of 8 GPUs in two leaves. Lanes close when their gangs end.
 func startGangsCluster(t *testing.T) *testCluster {
-	return start(t, options{base: 5000, clients: 4, vars: map[string]string{
+	return startCluster(t, clusterOptions{basePort: 5000, clients: 4, vars: map[string]string{
 		"client_config":  imageVolume(t, 1),
-		"nodes_per_leaf": "2", "ready_timeout": readyTimeout.String(), "protected": protected.String(),
+		"nodes_per_leaf": "2", "ready_timeout": readyTimeout.String(), "protected": protectedTime.String(),
 	}})
 }
 
 // TestGangs has the slow cases that TestCoreGangs omits.
 func TestGangs(t *testing.T) {
 	waitInQueue(t)
-	startGangsCluster(t).runParts(t,
-		part{"leave GPUs idle", 1, idleTimeout},
-		part{"fill the disk", 1, diskPressure})
+	startGangsCluster(t).runSubtests(t,
+		subtest{name: "idle timeout", nodes: 1, run: testIdleTimeout},
+		subtest{name: "disk pressure", nodes: 1, run: testDiskPressure})
 }
 
 const lanesPort = 6200
@@ -38,7 +38,7 @@ func startLanesCluster(t *testing.T) lanesCluster {
 	videosFile := filepath.Join(t.TempDir(), "videos.hcl")
 	must(t, os.WriteFile(videosFile, []byte(videoConfig(moderation.address, "ddim-1", "ddim-1")), 0o644))
 	gate := newDecoderGate(t)
-	c := start(t, options{base: lanesPort, clients: 4, env: []string{"PATH=" + string(gate) + ":" + os.Getenv("PATH")}, vars: map[string]string{
+	c := startCluster(t, clusterOptions{basePort: lanesPort, clients: 4, env: []string{"PATH=" + string(gate) + ":" + os.Getenv("PATH")}, vars: map[string]string{
 		"nodes_per_leaf": "4", "ready_timeout": readyTimeout.String(), "protected": "500ms", "lane_idle": laneIdle.String(), "auth": "true", "videos": videosFile,
 	}})
 	return lanesCluster{c, moderation, gate}
@@ -48,35 +48,35 @@ func startLanesCluster(t *testing.T) lanesCluster {
 func TestLanes(t *testing.T) {
 	waitInQueue(t)
 	c := startLanesCluster(t)
-	c.runParts(t,
-		part{"of gangs that are cancelled", 2, cancellations},
-		part{"of videos that are slow to stop", 1, slowStops},
-		part{"of videos with NCCL errors", 2, ncclErrors},
-		disturbancePart("keepers are killed during a save", (*testCluster).losesKeepers),
-		part{"reload under load", 0, reloadUnderLoad})
+	c.runSubtests(t,
+		subtest{name: "cancelled gangs", nodes: 2, run: testCancellations},
+		subtest{name: "videos that are slow to stop", nodes: 1, run: testSlowStops},
+		subtest{name: "videos with NCCL errors", nodes: 2, run: testNCCLErrors},
+		disturbanceSubtest("keepers are killed during a save", (*testCluster).testKeeperLoss),
+		subtest{name: "reload under load", run: testReloadUnderLoad})
 	if *everything {
-		c.runParts(t,
-			disturbancePart("a rank exits after each step", (*testCluster).diesAfterEachStep),
-			disturbancePart("a node is drained after each step", (*testCluster).movesAfterEachStep),
-			disturbancePart("one gang meets every fault", (*testCluster).survivesDisruptions))
+		c.runSubtests(t,
+			disturbanceSubtest("a rank exits after each step", (*testCluster).testRankDiesAfterEachStep),
+			disturbanceSubtest("a node is drained after each step", (*testCluster).testMovesAfterEachStep),
+			disturbanceSubtest("one gang survives every fault", (*testCluster).testRepeatedDisruptions))
 	}
 	moderation := c.moderation
-	c.runParts(t,
-		part{"in a burst with faults", 0, func(_ *testing.T, c *testCluster) { c.survivesBurst(moderation) }},
-		part{"over a change of models", 0, func(_ *testing.T, c *testCluster) { c.changesModels(moderation) }},
-		part{"requests leak nothing", 1, requestsLeakNothing},
-		part{"reload videos", 0, reloadVideos},
-		part{"reload min_warm", 0, reloadMinWarm})
+	c.runSubtests(t,
+		subtest{name: "video burst with faults", run: func(_ *testing.T, c *testCluster) { c.testVideoBurst(moderation) }},
+		subtest{name: "video model change", run: func(_ *testing.T, c *testCluster) { c.testModelChange(moderation) }},
+		subtest{name: "requests leak nothing", nodes: 1, run: testRequestsLeakNothing},
+		subtest{name: "reload videos", run: testReloadVideos},
+		subtest{name: "reload min_warm", run: testReloadMinWarm})
 }
 
 // TestBrowser uses the console, the video page and a forwarded TensorBoard in Chromium.
 func TestBrowser(t *testing.T) {
 	waitInQueue(t)
-	startLanesCluster(t).runParts(t,
-		part{"console", 2, console},
-		part{"TensorBoard", 0, tensorBoardThroughForward},
-		part{"video page", 0, func(t *testing.T, c *testCluster) { c.tourVideoPage(t) }},
-		part{"other origins", 0, func(t *testing.T, c *testCluster) { c.fromOtherOrigins(t) }})
+	startLanesCluster(t).runSubtests(t,
+		subtest{name: "console", nodes: 2, run: testConsole},
+		subtest{name: "TensorBoard", run: testTensorBoardThroughForward},
+		subtest{name: "video page", run: func(t *testing.T, c *testCluster) { c.testVideoPage(t) }},
+		subtest{name: "other origins", run: func(t *testing.T, c *testCluster) { c.testOtherOrigins(t) }})
 }
 
 // TestDisturbances disrupts the agents, nodes and links around running gangs. Its heartbeat_grace is long, because a
@@ -93,10 +93,10 @@ func TestDisturbances(t *testing.T) {
 	}
 	text, err := json.Marshal(addresses)
 	must(t, err)
-	c := start(t, options{base: base, clients: 4, vars: map[string]string{"nodes_per_leaf": "2", "heartbeat_grace": "20s", "link_addresses": string(text)}})
-	c.runParts(t, disturbances()...)
-	c.runParts(t, part{"between nodes and gangd", 2, func(t *testing.T, c *testCluster) { survivesPartition(t, c, proxies) }})
-	c.runParts(t, part{"a hold ends with the uploads", 0, holdEndsWithUploads}, part{"the guard keeps uploads", 0, guardKeepsUploads})
+	c := startCluster(t, clusterOptions{basePort: base, clients: 4, vars: map[string]string{"nodes_per_leaf": "2", "heartbeat_grace": "20s", "link_addresses": string(text)}})
+	c.runSubtests(t, disturbanceSubtests()...)
+	c.runSubtests(t, subtest{name: "partition between a node and gangd", nodes: 2, run: func(t *testing.T, c *testCluster) { testSurvivesPartition(t, c, proxies) }})
+	c.runSubtests(t, subtest{name: "a hold ends with the uploads", run: testHoldEndsWithUploads}, subtest{name: "the guard keeps uploads", run: testGuardKeepsUploads})
 }
 
 // startChaosCluster starts three agents, three Nomad servers and four spot nodes. Nodes reach the agents through the
@@ -104,7 +104,7 @@ func TestDisturbances(t *testing.T) {
 func startChaosCluster(t *testing.T) (*testCluster, []*linkProxy) {
 	const base = 8400
 	proxies, links := proxyAgentLinks(t, base)
-	c := start(t, options{base: base, clients: chaosClients, agents: chaosAgents, vars: map[string]string{
+	c := startCluster(t, clusterOptions{basePort: base, clients: chaosClients, agents: chaosAgents, vars: map[string]string{
 		"servers": fmt.Sprint(*chaosServers), "agent_link_addresses": links, "nodes_per_leaf": "2", "spot": "true", "tenant_images": "true",
 		"ready_timeout": readyTimeout.String(), "protected": "1s", "lane_idle": laneIdle.String(),
 	}})
@@ -115,11 +115,11 @@ func startChaosCluster(t *testing.T) (*testCluster, []*linkProxy) {
 func TestChaos(t *testing.T) {
 	waitInQueue(t)
 	c, proxies := startChaosCluster(t)
-	c.runParts(t,
-		part{"image imports continue", 0, importAcrossFailover},
-		part{"gangs outlive it", 0, func(t *testing.T, c *testCluster) { gangsSurviveChaos(t, c, proxies) }},
-		part{"model switches", 0, interruptedSwitches})
+	c.runSubtests(t,
+		subtest{name: "image imports continue", run: testImportAcrossFailover},
+		subtest{name: "gangs survive faults", run: func(t *testing.T, c *testCluster) { testGangsSurviveChaos(t, c, proxies) }},
+		subtest{name: "model switches", run: testInterruptedSwitches})
 	if *everything {
-		c.runParts(t, part{"all is upgraded", 0, rollingUpgrade})
+		c.runSubtests(t, subtest{name: "rolling upgrade", run: testRollingUpgrade})
 	}
 }

@@ -20,10 +20,10 @@ import (
 // TestEngines runs an inference engine's template on the production profile.
 func TestEngines(t *testing.T) {
 	waitInQueue(t)
-	startTenantsClusterOf(t, 4).runParts(t,
-		part{"an engine serves videos", 1, engineServesVideos},
-		part{"on two nodes", 2, spansNodesWithFakeEngine(2)},
-		part{"on four nodes", 4, spansNodesWithFakeEngine(4)},
+	startTenantsClusterOf(t, 4).runSubtests(t,
+		subtest{name: "an engine serves videos", nodes: 1, run: testEngineServesVideos},
+		subtest{name: "on two nodes", nodes: 2, run: spansNodesWithFakeEngine(2)},
+		subtest{name: "on four nodes", nodes: 4, run: spansNodesWithFakeEngine(4)},
 	)
 }
 
@@ -46,14 +46,14 @@ const engineModel = `videos {
 // engineStart is what the fake engine records when it starts.
 type engineStart struct{ PID, Worker, Port, GPUs int }
 
-// engineServesVideos runs SGLang's shipped template with a fake engine, whose faults are selected by the prompt.
-func engineServesVideos(t *testing.T, c *testCluster) {
+// testEngineServesVideos runs SGLang's shipped template with a fake engine, whose faults are selected by the prompt.
+func testEngineServesVideos(t *testing.T, c *testCluster) {
 	starts := c.registerFakeEngine()
 	c.configOf("gangd-0").reload("", "\nvideos {\n", "\n"+engineModel)
 	c.run("nomad", "job", "run", "-detach", filepath.Join(c.root, "jobspecs/custom/custom.nomad.hcl"))
 	director := c.tenant("director")
 	call := func(method, path, body string) (v client.Video) {
-		request, err := http.NewRequest(method, c.gangd+"/v1/videos"+path, strings.NewReader(body))
+		request, err := http.NewRequest(method, c.gangdURL+"/v1/videos"+path, strings.NewReader(body))
 		must(t, err)
 		request.Header.Set("Content-Type", "application/json")
 		response, err := director.client.Do(request)
@@ -72,7 +72,7 @@ func engineServesVideos(t *testing.T, c *testCluster) {
 		})
 		return v
 	}
-	ends := func(prompt string, want client.VideoStatus, wantStarts int) {
+	requireEnd := func(prompt string, want client.VideoStatus, wantStarts int) {
 		t.Helper()
 		v := runUntil(prompt, func(v client.Video) bool { return v.Status == client.VideoCompleted || v.Status == client.VideoFailed })
 		if v.Status != want || len(starts()) != wantStarts {
@@ -80,7 +80,7 @@ func engineServesVideos(t *testing.T, c *testCluster) {
 		}
 		c.eventually(waitTimeout, "the GPUs are free", c.describeHeldGPU)
 	}
-	hasStepped := func(client.Video) bool { // the video's own progress omits a step within its first seconds
+	hasStepped := func(client.Video) bool { // reads the gang's progress, because the video's own omits a step within its first seconds
 		for _, n := range c.nodes() {
 			for _, gpu := range n.GPUs {
 				if gpu.Gang != "" {
@@ -96,10 +96,10 @@ func engineServesVideos(t *testing.T, c *testCluster) {
 		c.eventually(waitTimeout, "the GPUs are free", c.describeHeldGPU)
 	}
 
-	ends("a crash", client.VideoCompleted, 2)
-	ends("refuse this", client.VideoFailed, 2)
+	requireEnd("a crash", client.VideoCompleted, 2)
+	requireEnd("refuse this", client.VideoFailed, 2)
 	cancel("an endless sea")
-	ends("a boat", client.VideoCompleted, 2)
+	requireEnd("a boat", client.VideoCompleted, 2)
 
 	warm := starts()[1]
 	if warm.GPUs != 2 {
@@ -110,8 +110,8 @@ func engineServesVideos(t *testing.T, c *testCluster) {
 	other := c.tenant("bystander")
 	job := other.submitCustom("bystander", fmt.Sprintf("LC_ALL=C bash -c '%s' 2>&1 || true", connect))
 	c.awaitState(job, waitTimeout, gang.Succeeded)
-	wantOutput(t, other.run("gangd", "logs", string(job)), "Connection refused")
-	ends("a fox", client.VideoCompleted, 2)
+	requireSubstrings(t, other.run("gangd", "logs", string(job)), "Connection refused")
+	requireEnd("a fox", client.VideoCompleted, 2)
 
 	cancel("a held step")
 	for _, p := range processes() {

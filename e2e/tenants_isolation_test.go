@@ -22,15 +22,15 @@ grep NoNewPrivs /proc/self/status; echo "users: $(stat -c %U /proc/[0-9]* 2>/dev
 
 // submitCustom runs a script, as the file NAME.sh, with the template "custom".
 func (c *testCluster) submitCustom(name, script string, args ...string) gang.ID {
-	c.write(name+".sh", script)
-	file := c.write(name+".hcl", fmt.Sprintf("gang %q {\ntemplate = \"custom\"\ngpus = 1\ninfra_retries = 0\nfiles = [\"%[1]s.sh\"]\nargs = [\"%s\"]\n}",
+	c.writeFile(name+".sh", script)
+	file := c.writeFile(name+".hcl", fmt.Sprintf("gang %q {\ntemplate = \"custom\"\ngpus = 1\ninfra_retries = 0\nfiles = [\"%[1]s.sh\"]\nargs = [\"%s\"]\n}",
 		name, strings.Join(append([]string{name + ".sh"}, args...), `", "`)))
 	words := strings.Fields(c.run("gangd", "submit", "-detach", file))
-	return gang.ID(words[len(words)-1]) // after any warning
+	return gang.ID(words[len(words)-1]) // the ID follows any warning
 }
 
-// tenantsAreIsolatedOnNodes runs two tenants' own code from one template.
-func tenantsAreIsolatedOnNodes(t *testing.T, c *testCluster) {
+// testTenantsAreIsolatedOnNodes runs two tenants' own code from one template.
+func testTenantsAreIsolatedOnNodes(t *testing.T, c *testCluster) {
 	c.run("nomad", "job", "run", "-detach", filepath.Join(c.root, "jobspecs/custom/custom.nomad.hcl"))
 	victim, neighbor := c.tenant("victim"), c.tenant("neighbor")
 	id := victim.submitCustom("victim", isolatedVictim)
@@ -57,11 +57,12 @@ func tenantsAreIsolatedOnNodes(t *testing.T, c *testCluster) {
 	snooper := neighbor.submitCustom("neighbor", isolatedNeighbor, append([]string{fmt.Sprint(pid)}, live...)...)
 	c.awaitState(snooper, waitTimeout, gang.Succeeded)
 	seen := neighbor.run("gangd", "logs", string(snooper))
-	wantOutput(t, seen, "users: gangd-neighbor.", "NoNewPrivs:")
+	requireSubstrings(t, seen, "users: gangd-neighbor.", "NoNewPrivs:")
 	if strings.Contains(seen, "confidential") || strings.Contains(seen, "visible") {
 		t.Errorf("the other tenant saw:\n%s", seen)
 	}
-	// On one machine, a lane's view hides only its own node's allocations, so this also tests the permissions.
+	// A lane's mount namespace hides only the allocations of its own node, and all simulated nodes share this
+	// machine. So also check that file permissions keep other users out.
 	onHost := exec.Command("cat", append(live, filepath.Join(allocDir, "alloc/logs/custom.stdout.0"))...)
 	onHost.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobodyID, Gid: nobodyID}}
 	if out, _ := onHost.Output(); len(out) > 0 {
@@ -76,22 +77,22 @@ func tenantsAreIsolatedOnNodes(t *testing.T, c *testCluster) {
 		}
 	}
 
-	c.template("one-user", []string{}, `driver = "gang"`, "driver = \"gang\"\nuser = \"nobody\"", "= var.command", "= var.command\n"+allowAllOverrides)
+	c.registerVariant("one-user", []string{}, `driver = "gang"`, "driver = \"gang\"\nuser = \"nobody\"", "= var.command", "= var.command\n"+allowAllOverrides)
 	defer c.run("nomad", "job", "stop", "-purge", "-detach", "one-user")
 	report, _ := c.tryRun("gangd", "doctor")
-	wantOutput(t, report, "one-user runs tenants' code as the user nobody")
+	requireSubstrings(t, report, "one-user runs tenants' code as the user nobody")
 	if strings.Contains(report, "custom runs") {
 		t.Errorf("doctor warns of a template with run_as:\n%s", report)
 	}
 
 	victim.run("gangd", "cancel", string(id))
 	c.eventually(waitTimeout, "the closed lane's files are gone", func() string { return strings.Join(files(), " ") })
-	wantOutput(t, c.run("nomad", "alloc", "logs", filepath.Base(allocDir)), "saved as gangd-victim")
+	requireSubstrings(t, c.run("nomad", "alloc", "logs", filepath.Base(allocDir)), "saved as gangd-victim")
 }
 
-// nomadFollowsNoLinks replaces alloc/data with a symbolic link, and restarts Nomad. A starting Nomad client makes
-// alloc/data world-writable, and must not do that to the link's target.
-func nomadFollowsNoLinks(t *testing.T, c *testCluster) {
+// testNomadFollowsNoSymlinks replaces alloc/data with a symbolic link, and restarts Nomad. A starting Nomad client
+// makes alloc/data world-writable, and must not do that to the link's target.
+func testNomadFollowsNoSymlinks(t *testing.T, c *testCluster) {
 	c.run("nomad", "job", "run", "-detach", filepath.Join(c.root, "jobspecs/custom/custom.nomad.hcl"))
 	private := t.TempDir()
 	must(t, os.Chmod(private, 0o700))
@@ -105,13 +106,13 @@ func nomadFollowsNoLinks(t *testing.T, c *testCluster) {
 			shared = p.getenv("NOMAD_ALLOC_DIR")
 		}
 	}
-	must(t, os.Chmod(shared, 0o777)) // as an earlier restart does
+	must(t, os.Chmod(shared, 0o777)) // simulates the effect of an earlier Nomad restart
 	c.awaitFirstAttemptLog(id, "linked")
 
 	node, _, _ := strings.Cut(strings.TrimPrefix(shared, c.dir+"/"), "/")
-	c.agent("kill", node)
-	must(t, syscall.Unmount(filepath.Dir(shared), syscall.MNT_DETACH)) // as a crash of the host does
-	c.agent("start", node)
+	c.controlAgent("kill", node)
+	must(t, syscall.Unmount(filepath.Dir(shared), syscall.MNT_DETACH)) // simulates the effect of a crash of the host
+	c.controlAgent("start", node)
 	c.eventually(waitTimeout, "Nomad fails the allocation", func() string {
 		return strings.TrimSuffix(strings.TrimSpace(c.run("nomad", "alloc", "status", "-t", "{{.ClientStatus}}", filepath.Base(filepath.Dir(shared)))), "failed")
 	})

@@ -36,8 +36,8 @@ const loginMappings = `nomad_login {
   }
 }`
 
-// nomadTokensLogIn uses Nomad ACL tokens, one of them from `nomad login`, as gangd tokens.
-func nomadTokensLogIn(t *testing.T, c *testCluster) {
+// testNomadTokensLogIn uses Nomad ACL tokens, one of them from `nomad login`, as gangd tokens.
+func testNomadTokensLogIn(t *testing.T, c *testCluster) {
 	for _, policy := range []string{"research", "unmapped"} {
 		_, err := c.nomad.ACLPolicies().Upsert(&nomadapi.ACLPolicy{Name: policy, Rules: `plugin { policy = "deny" }`}, nil)
 		must(t, err)
@@ -70,13 +70,13 @@ func nomadTokensLogIn(t *testing.T, c *testCluster) {
 
 	user := *c
 	user.env = append(slices.Clone(c.env), "GANGD_TOKEN_FILE=", "GANGD_NOMAD_LOGIN=1", "NOMAD_TOKEN="+loggedIn.SecretID)
-	id := strings.TrimSpace(user.run("gangd", "submit", "-detach", "-label", "run=7", c.write("login.hcl", gangFile("login", shape(1, 1), long))))
+	id := strings.TrimSpace(user.run("gangd", "submit", "-detach", "-label", "run=7", c.writeFile("login.hcl", gangFile("login", shape(1, 1), longParams))))
 	defer c.run("gangd", "cancel", id)
 	if s := c.status(gang.ID(id)); s.Tenant != "research" || s.Spec.Submitter != "user@example.com" || s.Spec.Labels["run"] != "7" {
-		t.Errorf("a token named %q submitted %+v", loggedIn.Name, s.Spec)
+		t.Errorf("a token named %q submitted %+v, want the mapped tenant, the user as submitter, and the label", loggedIn.Name, s.Spec)
 	}
 
-	events := c.getWithNomadToken(c.gangd, loggedIn.SecretID, "/v1/gangs/"+id+"/events")
+	events := c.getWithNomadToken(c.gangdURL, loggedIn.SecretID, "/v1/gangs/"+id+"/events")
 	defer events.Body.Close()
 	_, err := c.nomad.ACLTokens().Delete(loggedIn.AccessorID, nil)
 	must(t, err)

@@ -12,8 +12,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// readmeJobWithPackagedPolicy follows the manual's "Allow Nomad jobs", and submits the README's job as a tenant.
-func readmeJobWithPackagedPolicy(t *testing.T, c *testCluster) {
+// testReadmeJobWithPackagedPolicy follows the manual's "Allow Nomad jobs", and submits the README's job as a tenant.
+func testReadmeJobWithPackagedPolicy(t *testing.T, c *testCluster) {
 	extract := func(file, pattern string) string {
 		content, err := os.ReadFile(filepath.Join(c.root, file))
 		must(t, err)
@@ -34,9 +34,9 @@ func readmeJobWithPackagedPolicy(t *testing.T, c *testCluster) {
 	defer c.run("nomad", "job", "stop", "-purge", "-detach", "jobspec")
 
 	tenant := c.tenant("reader")
-	job := c.write("hello.nomad.hcl", extract("README.md", "title=\"hello.nomad.hcl\"\n(.*?)```"))
+	job := c.writeFile("hello.nomad.hcl", extract("README.md", "title=\"hello.nomad.hcl\"\n(.*?)```"))
 	words := strings.Fields(tenant.run("gangd", "submit", "-detach", job))
-	id := gang.ID(words[len(words)-1]) // notes precede it
+	id := gang.ID(words[len(words)-1]) // the ID follows any notes
 	c.awaitState(id, waitTimeout, gang.Succeeded)
 	if status := tenant.run("gangd", "status", "-json", string(id)); !strings.Contains(status, strconv.Itoa(8*14<<10)) {
 		t.Errorf("a member does not have 14 GiB for each of its GPUs:\n%s", status)

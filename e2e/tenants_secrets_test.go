@@ -38,9 +38,9 @@ const envTemplate = `job "env" {
   }
 }`
 
-// secretsReachOnlyRanks runs a gang with secret_env, and looks for the value everywhere else.
-func secretsReachOnlyRanks(t *testing.T, c *testCluster) {
-	c.run("nomad", "job", "run", "-detach", c.write("secret.nomad.hcl", envTemplate))
+// testSecretsReachOnlyRanks runs a gang with secret_env, and looks for the value everywhere else.
+func testSecretsReachOnlyRanks(t *testing.T, c *testCluster) {
+	c.run("nomad", "job", "run", "-detach", c.writeFile("secret.nomad.hcl", envTemplate))
 	secret := rand.Text()
 	user := *c
 	user.env = append(slices.Clone(c.env), "GANGD_VAR_token="+secret)
@@ -51,7 +51,7 @@ gang "secret" {
   secret_env = { HF_TOKEN = var.token }
 }`)
 	c.awaitFirstAttemptLog(id, strings.ToLower(secret))
-	wantOutput(t, c.run("gangd", "status", string(id)), "HF_TOKEN")
+	requireSubstrings(t, c.run("gangd", "status", string(id)), "HF_TOKEN")
 	places := map[string]string{
 		"the status":    c.run("gangd", "status", "-json", string(id)),
 		"the Nomad job": c.run("nomad", "job", "inspect", c.status(id).Lanes[0].Job),
@@ -59,7 +59,7 @@ gang "secret" {
 	c.run("gangd", "cancel", string(id))
 	c.awaitState(id, waitTimeout, gang.Cancelled)
 	c.eventually(waitTimeout, "the value leaves Consul", func() string {
-		return missingUnless(!strings.Contains(c.run("consul", "kv", "get", "-recurse", "gangd/"), secret), "it is stored")
+		return missingUnless(!strings.Contains(c.run("consul", "kv", "get", "-recurse", "gangd/"), secret), "the secret is still stored")
 	})
 	places["the agents' output"] = c.agentOutput()
 	for place, text := range places {

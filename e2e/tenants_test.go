@@ -10,29 +10,29 @@ import (
 )
 
 // TestTenants checks policy and the isolation between tenants on the production profile, with ACLs and tokens. Each
-// part creates its own tenants, and sets policy through a reload.
+// subtest creates its own tenants, and sets policy through a reload.
 func TestTenants(t *testing.T) {
 	waitInQueue(t)
 	c := startTenantsCluster(t)
-	c.runParts(t,
-		part{"videos are not available as gangs", 0, videosAreNotGangs},
-		part{"policy bounds a greedy tenant", 0, greedyTenant},
-		part{"the packaged policy runs the README job", 0, readmeJobWithPackagedPolicy},
-		part{"budgets and holds", 0, budgetsAndHolds},
-		part{"private lanes and load times", 0, privateLanesAndLoadTimes},
-		part{"Nomad tokens log in", 0, nomadTokensLogIn},
-		part{"secrets reach only ranks", 0, secretsReachOnlyRanks},
-		part{"isolation on the node", 1, tenantsAreIsolatedOnNodes},
-		part{"history and names", 0, historyAndNames},
-		part{"the guard keeps uploads", 0, guardKeepsUploads},
-		part{"a restarted Nomad follows no links", 1, nomadFollowsNoLinks},
+	c.runSubtests(t,
+		subtest{name: "videos are not available as gangs", run: testVideosAreNotGangs},
+		subtest{name: "policy bounds a greedy tenant", run: testGreedyTenant},
+		subtest{name: "the packaged policy runs the README job", run: testReadmeJobWithPackagedPolicy},
+		subtest{name: "budgets and holds", run: testBudgetsAndHolds},
+		subtest{name: "private lanes and load times", run: testPrivateLanesAndLoadTimes},
+		subtest{name: "Nomad tokens log in", run: testNomadTokensLogIn},
+		subtest{name: "secrets reach only ranks", run: testSecretsReachOnlyRanks},
+		subtest{name: "isolation on the node", nodes: 1, run: testTenantsAreIsolatedOnNodes},
+		subtest{name: "history and names", run: testHistoryAndNames},
+		subtest{name: "the guard keeps uploads", run: testGuardKeepsUploads},
+		subtest{name: "a restarted Nomad follows no links", nodes: 1, run: testNomadFollowsNoSymlinks},
 	)
 }
 
 func startTenantsCluster(t *testing.T) *testCluster { return startTenantsClusterOf(t, scaled(2, 4)) }
 
 func startTenantsClusterOf(t *testing.T, clients int) *testCluster {
-	return start(t, options{base: 13800, clients: clients, vars: map[string]string{
+	return startCluster(t, clusterOptions{basePort: 13800, clients: clients, vars: map[string]string{
 		"production": "true", "log_level": "INFO", "heartbeat_grace": "20s", "lane_idle": "1m",
 	}})
 }
@@ -50,11 +50,11 @@ func (c *testCluster) tenant(name string, flags ...string) *testCluster {
 	return &as
 }
 
-// refuses runs a gangd command that must fail, and print all of the given facts.
-func (c *testCluster) refuses(args []string, facts ...string) {
+// requireRefusal runs a gangd command, which must fail and print all of the given phrases.
+func (c *testCluster) requireRefusal(args []string, phrases ...string) {
 	c.t.Helper()
 	out, err := c.tryRun("gangd", args...)
-	if err == nil || slices.ContainsFunc(facts, func(fact string) bool { return !strings.Contains(out, fact) }) {
-		c.t.Errorf("gangd %s: want a refusal with %q, got:\n%s", strings.Join(args, " "), facts, out)
+	if err == nil || slices.ContainsFunc(phrases, func(phrase string) bool { return !strings.Contains(out, phrase) }) {
+		c.t.Errorf("gangd %s: want a refusal with %q, got:\n%s", strings.Join(args, " "), phrases, out)
 	}
 }

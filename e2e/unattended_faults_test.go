@@ -50,7 +50,7 @@ func faultSchedule(minutes int, random *rand.Rand) (schedule []faultKind) {
 
 // faultFacts records what the test has done to the cluster so far.
 type faultFacts struct {
-	// deadNode is a node's name, from its power cut until it has returned and Nomad has ended its old allocations.
+	// testDeadNode is a node's name, from its power cut until it has returned and Nomad has ended its old allocations.
 	deadNode string
 	// hangs counts the hung mount faults in progress.
 	hangs        int
@@ -120,7 +120,7 @@ func (u *unattended) stepsOf(kind faultKind, at time.Duration, random *rand.Rand
 	var killed string
 	return []timedStep{
 		{at, func() { killed = u.killLeader() }},
-		{at + agentRestartsAfter, func() { u.agent("start", killed) }},
+		{at + agentRestartsAfter, func() { u.controlAgent("start", killed) }},
 	}
 }
 
@@ -137,7 +137,7 @@ func (u *unattended) runningTraining(choice int) client.Gang {
 		running = slices.DeleteFunc(active, func(g client.Gang) bool {
 			return g.State != client.Running || !isKind(g, trainingWork) || hasMemberOn(g, u.faults.get().deadNode)
 		})
-		return missingUnless(len(running) > 0, "none does (%v)", err)
+		return missingUnless(len(running) > 0, "no training is running (error %v)", err)
 	})
 	return running[choice%len(running)]
 }
@@ -198,7 +198,7 @@ func (u *unattended) hangMount() {
 func (u *unattended) resumeMount() {
 	u.faults.update(func(f *faultFacts) { f.hangs-- })
 	if u.faults.get().hangs == 0 {
-		u.logFault("the mount answers again")
+		u.logFault("the mount responds again")
 		u.mount.resume()
 	}
 }
@@ -233,6 +233,6 @@ func (u *unattended) killLeader() string {
 	u.logFault("the leader %s dies", name)
 	u.entry.index.Store(int32(leader+1) % unattendedAgents)
 	u.faults.update(func(f *faultFacts) { f.leaderKilled = time.Now() })
-	u.agent("kill", name)
+	u.controlAgent("kill", name)
 	return name
 }

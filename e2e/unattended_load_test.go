@@ -108,8 +108,8 @@ func shellGang(kind workKind, script, attributes string) string {
 	return fmt.Sprintf("gang %q {\ntemplate = \"custom\"\nargs = [\"-c\", %q]\n%s\n}\n", kind, script, attributes)
 }
 
-// trainingScript's format arguments are a seed, the number of steps and a log file. Its result depends on every step,
-// so a wrong resume changes it. It saves when it is signaled.
+// trainingScript is a program whose result depends on every step, so a wrong resume changes the result. It saves when
+// it is signaled. Its format arguments are a seed, the number of steps and a log file.
 const trainingScript = `
 state=$GANGD_CHECKPOINT_DIR/state-$RANK
 step=0

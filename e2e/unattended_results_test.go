@@ -93,7 +93,7 @@ func (u *unattended) verifyOutcome(work submission, g client.Gang, want referenc
 	case g.State == client.Failed && work.kind == divergingWork:
 		return nil
 	case g.State != client.Succeeded:
-		return fmt.Errorf("it is %s: %s", g.State, g.Why)
+		return fmt.Errorf("the gang is %s: %s", g.State, g.Why)
 	}
 	switch work.kind {
 	case videoWork:
@@ -112,7 +112,7 @@ func (u *unattended) verifyVideo(work submission, want []byte) error {
 		return err
 	}
 	if !bytes.Equal(got.Bytes(), want) {
-		return errors.New("its video differs from the undisturbed one")
+		return errors.New("the video differs from the undisturbed one")
 	}
 	return nil
 }
@@ -123,7 +123,7 @@ func (u *unattended) verifyTrial(g client.Gang, want []byte) error {
 		return err
 	}
 	if !bytes.Equal(got.Bytes(), want) {
-		return errors.New("its result differs from that of a trial without a NaN")
+		return errors.New("the result differs from that of a trial without a NaN")
 	}
 	return nil
 }

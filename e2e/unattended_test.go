@@ -72,8 +72,8 @@ func startUnattended(t *testing.T) *unattended {
 	moderation := newClassifier(t, fmt.Sprint("127.0.0.1:", unattendedPort+190))
 	videos := filepath.Join(t.TempDir(), "videos.hcl")
 	must(t, os.WriteFile(videos, []byte(videoConfig(moderation.address, "ddim-1", "ddim-1")), 0o644))
-	u.testCluster = start(t, options{base: unattendedPort, clients: 4, agents: unattendedAgents, vars: map[string]string{
-		"auth": "true", "videos": videos, "lane_idle": "5m", "log_level": "INFO", // the agent's defaults, which start would otherwise override
+	u.testCluster = startCluster(t, clusterOptions{basePort: unattendedPort, clients: 4, agents: unattendedAgents, vars: map[string]string{
+		"auth": "true", "videos": videos, "lane_idle": "5m", "log_level": "INFO", // the agent's defaults, which startCluster would otherwise override
 	}})
 	t.Cleanup(u.mount.resume) // a hung mount would block the cluster's removal
 	u.unprivilegedUser()
@@ -93,7 +93,7 @@ func (u *unattended) clientWith(name string, flags ...string) *client.Client {
 	token, err := os.ReadFile(u.tokenFile(name))
 	must(u.t, err)
 	api, err := client.New(client.Config{
-		Address: u.gangd, Token: string(bytes.TrimSpace(token)), RetryTimeout: waitTimeout,
+		Address: u.gangdURL, Token: string(bytes.TrimSpace(token)), RetryTimeout: waitTimeout,
 		HTTPClient: &http.Client{Transport: u.entry, Timeout: waitTimeout},
 	})
 	must(u.t, err)

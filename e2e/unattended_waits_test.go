@@ -101,7 +101,7 @@ func (w *waitWatch) observe(now time.Time, gangs []client.Gang, nodes []client.N
 	spare := free.total()
 	for _, g := range gangs {
 		if g.State == client.Queued && !free.fit(g) {
-			spare -= g.GPUs // it may legitimately have reserved them
+			spare -= g.GPUs // the gang may legitimately have reserved these GPUs
 		}
 	}
 	waitingSince := make(map[string]time.Time)

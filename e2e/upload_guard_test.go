@@ -19,23 +19,23 @@ import (
 	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
-func holdEndsWithUploads(t *testing.T, c *testCluster) {
+func testHoldEndsWithUploads(t *testing.T, c *testCluster) {
 	const name = "client-0"
 	node := c.nomadNode(name).ID
-	port, err := nomad.Open(nomad.Config{Address: c.nomad.Address()})
+	nomadClient, err := nomad.Open(nomad.Config{Address: c.nomad.Address()})
 	must(t, err)
 
 	upload := c.failingUpload(name)
 	defer c.run("nomad", "job", "stop", "-detach", "-purge", taskconfig.HoldJobPrefix+node)
-	must(t, port.HoldNode(t.Context(), node))
+	must(t, nomadClient.HoldNode(t.Context(), node))
 	c.awaitAllocation(node, taskconfig.HoldJobPrefix+node, "run/running")
 	must(t, os.RemoveAll(upload))
 	c.awaitAllocation(node, taskconfig.HoldJobPrefix+node, "run/complete")
 }
 
-// guardKeepsUploads runs the Autoscaler's own node selection and drain through the guard. The Autoscaler would remove
-// a node whose drain succeeds.
-func guardKeepsUploads(t *testing.T, c *testCluster) {
+// testGuardKeepsUploads runs the Autoscaler's own node selection and drain through the guard. The Autoscaler would
+// remove a node whose drain succeeds.
+func testGuardKeepsUploads(t *testing.T, c *testCluster) {
 	const name = "client-0"
 	node := c.nomadNode(name).ID
 	// Drain first: an idle lane's allocation stays while there are uploads, and the Autoscaler would keep the node
@@ -55,15 +55,15 @@ func guardKeepsUploads(t *testing.T, c *testCluster) {
 	autoscaler, err := scaleutils.NewClusterScaleUtils(guarded, hclog.NewNullLogger())
 	must(t, err)
 	awaitRefusal := func(why string) {
-		c.eventually(scalingTimeout, "the guard says: "+why, func() string {
+		c.eventually(scalingTimeout, "the guard refuses with: "+why, func() string {
 			_, _, err := client.Nodes().Allocations(node, nil)
-			return missingUnless(err != nil && strings.Contains(err.Error(), why), "its answer is %v", err)
+			return missingUnless(err != nil && strings.Contains(err.Error(), why), "the guard's error is %v", err)
 		})
 	}
 	awaitRefusal("partial output")
-	c.agent("kill", name)
+	c.controlAgent("kill", name)
 	awaitRefusal("does not respond")
-	c.agent("start", name)
+	c.controlAgent("start", name)
 	awaitRefusal("partial output")
 
 	policy := map[string]string{"node_selector_strategy": "empty_ignore_system"}
@@ -87,7 +87,8 @@ func (c *testCluster) failingUpload(node string) string {
 	return dir
 }
 
-// awaitAllocation waits for a job's allocation on a node to be in DESIRED/CLIENT status, and returns its ID.
+// awaitAllocation waits until a job's allocation on a node has the wanted status, and returns its ID. want is the
+// desired status and the client status, such as "run/running".
 func (c *testCluster) awaitAllocation(node, job, want string) (id string) {
 	c.t.Helper()
 	c.eventually(waitTimeout, job+" is "+want, func() string {
@@ -99,7 +100,7 @@ func (c *testCluster) awaitAllocation(node, job, want string) (id string) {
 			got = allocations[i].DesiredStatus + "/" + allocations[i].ClientStatus
 		}
 		if got != want {
-			return "it is " + got
+			return "the allocation is " + got
 		}
 		return ""
 	})

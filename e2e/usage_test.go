@@ -34,9 +34,9 @@ gang "accounted" {
 }
 `
 
-// accounting follows usage on one node through a preemption, a new leader term, archiving, deletion and
-// retention. It shortens the retention, so it must be its cluster's last part.
-func accounting(t *testing.T, c *testCluster) {
+// testAccounting follows usage on one node through a preemption, a new leader term, archiving, deletion and
+// retention. It shortens the retention, so it must be its cluster's last subtest.
+func testAccounting(t *testing.T, c *testCluster) {
 	t.Cleanup(c.cancelAll)
 	c.awaitIdle(time.Minute)
 	file := filepath.Join(c.dir, "accounted.hcl")
@@ -55,31 +55,31 @@ func accounting(t *testing.T, c *testCluster) {
 		return ""
 	})
 	preemptor := gangd("submit -detach" + urgent)
-	c.contains(c.run("gangd", "wait", "-tenant", "guest"), preemptor+" succeeded")
+	c.requireContains(c.run("gangd", "wait", "-tenant", "guest"), preemptor+" succeeded")
 	c.awaitState(victim, 2*time.Minute, gang.Running)
 	c.restartAgentWith("")
 	c.run("gangd", "cancel", "-tenant", "billed")
 	c.awaitState(victim, waitTimeout, gang.Cancelled)
 	c.awaitIdle(time.Minute)
 	charged := c.status(victim).GPUMillis
-	if itemized := c.usageMatchesLedger(); itemized["billed"] != charged || itemized["guest"] == 0 || charged == 0 {
-		t.Errorf("usage is %v, and the victim was charged %d", itemized, charged)
+	if itemized := c.awaitUsageMatchesLedger(); itemized["billed"] != charged || itemized["guest"] == 0 || charged == 0 {
+		t.Errorf("usage is %v, and the victim was charged %d; want that charge for tenant billed, and some usage for guest", itemized, charged)
 	}
 
 	gangd("submit -detach -var tenant=filler -var array=0-1023%1")
 	c.run("gangd", "cancel", "-tenant", "filler")
 	c.awaitIdle(time.Minute)
-	c.tracesArchived(string(victim), preemptor)
-	c.usageMatchesLedger()
+	c.requireArchivedInTrace(string(victim), preemptor)
+	c.awaitUsageMatchesLedger()
 
-	c.contains(c.run("gangd", "usage", "-tenant", "guest"), "Stored data")
-	c.contains(c.run("gangd", "delete", "-tenant", "guest"), preemptor+" is deleted")
+	c.requireContains(c.run("gangd", "usage", "-tenant", "guest"), "Stored data")
+	c.requireContains(c.run("gangd", "delete", "-tenant", "guest"), preemptor+" is deleted")
 	if left, _ := filepath.Glob(filepath.Join(c.dir, "../blob/artifacts", preemptor, "*")); len(left) > 0 {
 		t.Errorf("the deleted gang still has %v", left)
 	}
 
 	c.restartAgentWith("\nretention {\n  gangs = \"1ms\"\n}\ntenant \"billed\" {}\n")
-	if itemized := c.usageMatchesLedger(); itemized["billed"] != charged || itemized["guest"] == 0 {
+	if itemized := c.awaitUsageMatchesLedger(); itemized["billed"] != charged || itemized["guest"] == 0 {
 		t.Errorf("the usage history did not outlast the gangs: %v", itemized)
 	}
 }
@@ -90,16 +90,17 @@ func (c *testCluster) restartAgentWith(moreConfig string) {
 	must(c.t, err)
 	must(c.t, os.WriteFile(path, append(config, moreConfig...), 0o600))
 	c.run("gangd", "validate", path)
-	c.agent("stop", "gangd-0")
-	c.agent("start", "gangd-0")
+	c.controlAgent("stop", "gangd-0")
+	c.controlAgent("start", "gangd-0")
 	c.eventually(time.Minute, "the agent has reconciled, and accepts gangs", func() string {
-		a := c.post("/v1/gangs/plan", gangFile("probe", shape(1, 1), brief))
+		a := c.post("/v1/gangs/plan", gangFile("probe", shape(1, 1), briefParams))
 		return missingUnless(a.status == http.StatusOK, "%d %s, %v", a.status, a.body, a.err)
 	})
 }
 
-// tracesArchived waits until the gangs have left Consul, and then requires them in a usage trace that gangd trace can read.
-func (c *testCluster) tracesArchived(ids ...string) {
+// requireArchivedInTrace waits until the gangs have left Consul, and then requires them in a usage trace that gangd
+// trace can read.
+func (c *testCluster) requireArchivedInTrace(ids ...string) {
 	for _, id := range ids {
 		c.eventually(2*time.Minute, id+" is archived", func() string {
 			time.Sleep(commandPoll)
@@ -108,12 +109,12 @@ func (c *testCluster) tracesArchived(ids ...string) {
 	}
 	trace := c.run("gangd", "usage", "-trace")
 	path := filepath.Join(c.dir, "trace.csv")
-	c.contains(trace, ids...)
+	c.requireContains(trace, ids...)
 	must(c.t, os.WriteFile(path, []byte(trace), 0o644))
-	c.contains(c.run("gangd", "trace", "-cluster", "internal/command/testdata/trace-cluster.hcl", path), fmt.Sprintf("Read %d jobs", strings.Count(trace, "\n")-1))
+	c.requireContains(c.run("gangd", "trace", "-cluster", "internal/command/testdata/trace-cluster.hcl", path), fmt.Sprintf("Read %d jobs", strings.Count(trace, "\n")-1))
 }
 
-// accounts reads the ledger from Consul, by tenant.
+// accounts reads the ledger from Consul, and returns the GPU milliseconds of each tenant and their total.
 func (c *testCluster) accounts() (byTenant map[string]int64, total int64) {
 	pairs, _, err := c.consul().KV().List("gangd/ledger/", nil)
 	must(c.t, err)
@@ -127,8 +128,9 @@ func (c *testCluster) accounts() (byTenant map[string]int64, total int64) {
 	return byTenant, total
 }
 
-// usageMatchesLedger waits until the usage report equals the ledger and is fully itemized, and returns each tenant's usage.
-func (c *testCluster) usageMatchesLedger() map[string]int64 {
+// awaitUsageMatchesLedger waits until the usage report equals the ledger and is fully itemized, and returns each
+// tenant's usage.
+func (c *testCluster) awaitUsageMatchesLedger() map[string]int64 {
 	c.t.Helper()
 	reported := make(map[string]int64)
 	c.eventually(time.Minute, "usage equals the ledger", func() string {

@@ -11,8 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// idleTimeout runs two sleeping gangs on one node. Only one gang's GPU reports a load.
-func idleTimeout(t *testing.T, c *testCluster) {
+// testIdleTimeout runs two sleeping gangs on one node. Only one gang's GPU reports a load, so the other gang must fail.
+func testIdleTimeout(t *testing.T, c *testCluster) {
 	t.Cleanup(c.cancelAll)
 	c.run("nomad", "job", "run", "-detach", filepath.Join(c.root, "jobspecs/custom/custom.nomad.hcl"))
 	sleeper := func(name string) gang.ID {
@@ -32,10 +32,10 @@ func idleTimeout(t *testing.T, c *testCluster) {
 		return missingUnless(s.IdleWarning != "", "%s: %s", s.State, s.Why)
 	})
 	if a := c.awaitState(idle, 2*time.Minute, gang.Failed).Attempts; len(a) != 1 || a[0].Failure != "gpus_idle" {
-		t.Errorf("attempts: %+v", a)
+		t.Errorf("got attempts %+v, want one that failed with gpus_idle", a)
 	}
-	c.contains(c.run("gangd", "status", string(busy)), "running", "80% utilization")
-	c.contains(c.run("gangd", "nodes", "client-0"), "80%", "574 W")
+	c.requireContains(c.run("gangd", "status", string(busy)), "running", "80% utilization")
+	c.requireContains(c.run("gangd", "nodes", "client-0"), "80%", "574 W")
 	c.eventually(waitTimeout, "usage has the idle gang's mean", func() string {
 		out := c.run("gangd", "usage", "-tenant", "idle")
 		return missingUnless(strings.Contains(out, " 0% "), "%s", out)

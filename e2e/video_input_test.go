@@ -28,17 +28,17 @@ func openAIPython(t *testing.T) string {
 	return strings.TrimSpace(string(python))
 }
 
-func (c *testCluster) pythonSDK(t *testing.T) {
+func (c *testCluster) testPythonSDK(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, openAIPython(t), "client/videos.py", sampleImages)
-	cmd.Env = append(os.Environ(), "OPENAI_BASE_URL="+c.gangd+"/v1", "OPENAI_API_KEY="+c.user("takes").token)
+	cmd.Env = append(os.Environ(), "OPENAI_BASE_URL="+c.gangdURL+"/v1", "OPENAI_API_KEY="+c.user("takes").token)
 	out, err := cmd.CombinedOutput()
 	t.Logf("%s", out)
 	must(t, err)
 }
 
-func (c *testCluster) deletionRemovesThePrompt(t *testing.T) {
+func (c *testCluster) testDeletionRemovesPrompt(t *testing.T) {
 	const prompt = "a confidential boat"
 	photo, err := os.ReadFile(filepath.Join(sampleImages, "photo.avif"))
 	must(t, err)

@@ -69,7 +69,7 @@ func TestVideoModels(t *testing.T) {
 		// Unlike the pair, this LoRA has no file for the second expert.
 		halfStyled := m.render(node, draft.with("lora", "anime")).wait()
 		if plain.warned() || styled.warned() || !halfStyled.warned() {
-			t.Errorf("warnings: without a LoRA %v, with a pair %v, with a single file %v", plain.warnings, styled.warnings, halfStyled.warnings)
+			t.Errorf("warnings: without a LoRA %v, with a pair %v, with a single file %v; want a warning only for the last", plain.warnings, styled.warnings, halfStyled.warnings)
 		}
 		if lane := plain.gang.Members[0].Lane; between.gang.Members[0].Lane != lane || styled.gang.Members[0].Lane != lane {
 			t.Errorf("want all videos in lane %s: %+v, %+v", lane, between.gang.Members, styled.gang.Members)
@@ -100,7 +100,7 @@ func (m modelServer) checkLongPrompt() {
 	// The runner logs its warning after diffusers has logged the truncation.
 	(&testCluster{t: m.t}).eventually(wanTimeout, "the warning reaches a log", func() string {
 		if len(m.logsWith("gangrun: warning: prompt_truncated")) == 0 {
-			return "no log has it"
+			return "no log has the warning"
 		}
 		return ""
 	})
@@ -182,7 +182,7 @@ func startModelServer(t *testing.T, kinds []string) modelServer {
 
 // occupy holds GPUs until the cluster stops.
 func (m modelServer) occupy(gpus int) {
-	occupant := gangFile("occupant", shape(gpus, gpus, `tier = "interactive"`, `estimate = "2h"`), small+"steps = 1000\nstep_ms = 5000")
+	occupant := gangFile("occupant", shape(gpus, gpus, `tier = "interactive"`, `estimate = "2h"`), smallParams+"steps = 1000\nstep_ms = 5000")
 	created, err := m.api.SubmitFile(m.ctx, []byte(occupant))
 	must(m.t, err)
 	m.await(created.Gangs[0].ID, "the occupant runs", func(g client.Gang) bool { return g.Progress != nil })
@@ -200,7 +200,7 @@ func (m modelServer) await(id, what string, done func(client.Gang) bool) {
 		case g.State.Terminal():
 			m.t.Fatalf("%s: gang %s is %s: %s", what, id, g.State, g.Why)
 		}
-		return fmt.Sprintf("it is %s: %s", g.State, g.Why)
+		return fmt.Sprintf("the gang is %s: %s", g.State, g.Why)
 	})
 }
 

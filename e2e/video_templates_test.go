@@ -35,8 +35,8 @@ func (c *testCluster) registerGPULikeRunner(flags ...string) {
 		"-var", "command=" + python, "-var", fmt.Sprintf("args=[%q]", script), "jobspecs/diffusers/diffusers.nomad.hcl"})...)
 }
 
-// ncclErrors checks the outcome of a gang on two nodes after each kind of error.
-func ncclErrors(t *testing.T, c *testCluster) {
+// testNCCLErrors checks the outcome of a gang on two nodes after each kind of error.
+func testNCCLErrors(t *testing.T, c *testCluster) {
 	c.registerGPULikeRunner()
 	for _, want := range []struct {
 		name, params string
@@ -53,15 +53,15 @@ func ncclErrors(t *testing.T, c *testCluster) {
 			id := c.submitForTest(withTemplate("diffusers", gangFile("nccl", shape(16, 8, "infra_retries = 1"), want.params)))
 			got := c.awaitState(id, waitTimeout, gang.Succeeded, gang.Failed)
 			if got.State != want.state || got.Attempt != want.attempts || !strings.Contains(got.Attempts[0].Why, want.class) {
-				t.Errorf("it is %s after the attempts %+v; want %s in attempt %d, after %s", got.State, got.Attempts, want.state, want.attempts, want.class)
+				t.Errorf("the gang is %s after the attempts %+v; want %s in attempt %d, after %s", got.State, got.Attempts, want.state, want.attempts, want.class)
 			}
 		})
 	}
 	c.awaitIdle(laneIdle + waitTimeout)
 }
 
-// slowStops checks that the shipped diffusers template keeps the processes of ranks that take seconds to stop.
-func slowStops(t *testing.T, c *testCluster) {
+// testSlowStops checks that the shipped diffusers template keeps the processes of ranks that take seconds to stop.
+func testSlowStops(t *testing.T, c *testCluster) {
 	submit := func(c *testCluster, tier, params string) gang.ID {
 		attributes := shape(8, 8, fmt.Sprintf("tier = %q", tier), worthPreempting)
 		return c.submitForTest(withTemplate("diffusers", gangFile("video", attributes, params)))
@@ -88,7 +88,7 @@ func slowStops(t *testing.T, c *testCluster) {
 		c.awaitPreemptible(victim.ID)
 		requireSameLane(c, victim, submit(c, "interactive", ""))
 	})
-	t.Run("a prompt answer does not wait for stop_timeout", func(t *testing.T) {
+	t.Run("a quick stop does not wait for stop_timeout", func(t *testing.T) {
 		c := c.with(t)
 		c.registerGPULikeRunner("-var", "stop_timeout=10m") // longer than the test waits
 		cancelKeepsLane(c, "steps = 100000")

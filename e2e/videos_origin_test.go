@@ -16,8 +16,8 @@ import (
 // listedOrigin is the host of the origin that videoConfig allows. Its port is in lanesPort's range.
 const listedOrigin = "127.0.0.1:6391"
 
-// fromOtherOrigins runs the same application on an origin that the cors block lists, and on one that it does not.
-func (c *testCluster) fromOtherOrigins(t *testing.T) {
+// testOtherOrigins runs the same application on an origin that the cors block lists, and on one that it does not.
+func (c *testCluster) testOtherOrigins(t *testing.T) {
 	application := http.HandlerFunc(uitest.ServeApplication)
 	listener, err := net.Listen("tcp", listedOrigin)
 	must(t, err)
@@ -32,10 +32,10 @@ func (c *testCluster) fromOtherOrigins(t *testing.T) {
 	tab, closeBrowser := uitest.Browser(ctx)
 	defer closeBrowser()
 	u := c.user("application")
-	if got, err := uitest.RunApplication(tab, unlisted.URL, c.gangd, u.token, "unlisted"); !strings.HasPrefix(got, "create: TypeError") {
+	if got, err := uitest.RunApplication(tab, unlisted.URL, c.gangdURL, u.token, "unlisted"); !strings.HasPrefix(got, "create: TypeError") {
 		t.Errorf("on an unlisted origin: %q (%v), want the browser to block the request", got, err)
 	}
-	if got, err := uitest.RunApplication(tab, listed.URL, c.gangd, u.token, "listed"); got != "played" {
+	if got, err := uitest.RunApplication(tab, listed.URL, c.gangdURL, u.token, "listed"); got != "played" {
 		t.Errorf("on the listed origin: %q (%v), want the video to play", got, err)
 	}
 	var list client.VideoList

@@ -29,8 +29,8 @@ import (
 )
 
 var (
-	burstSize     = flag.Int("videos", 12, "how many videos are asked for in a burst")
-	promptsFile   = flag.String("prompts", "", "a file with a prompt a line for them")
+	burstSize     = flag.Int("videos", 12, "how many videos are requested in a burst")
+	promptsFile   = flag.String("prompts", "", "a file with the prompts of the burst, one on each line")
 	screenshotDir = flag.String("shots", "", "the folder for screenshots of the page")
 )
 
@@ -140,16 +140,16 @@ func (u user) call(method, path, key string, body, into any) error {
 	}
 }
 
-var errRetry = errors.New("nobody answers now")
+var errRetry = errors.New("gangd is temporarily unavailable")
 
 func (u user) callOnce(method, path, key string, body []byte, into any) error {
-	r, err := http.NewRequest(method, u.gangd+path, bytes.NewReader(body))
+	r, err := http.NewRequest(method, u.gangdURL+path, bytes.NewReader(body))
 	must(u.t, err)
 	r.Header.Set("Content-Type", "application/json")
 	if key != "" {
 		r.Header.Set("Idempotency-Key", key)
 	}
-	client := http.Client{Transport: bearer(u.token), Timeout: 30 * time.Second}
+	client := http.Client{Transport: bearerTransport(u.token), Timeout: 30 * time.Second}
 	response, err := client.Do(r)
 	if err != nil {
 		return fmt.Errorf("%w: %w", errRetry, err)
@@ -183,7 +183,7 @@ func (u user) awaitEnd(id string, within time.Duration) (v client.Video) {
 	u.eventually(within, fmt.Sprintf("%s ends", id), func() string {
 		v = u.video(id)
 		if v.Outcome == nil {
-			return fmt.Sprintf("it is %s, %s", v.Stage, v.Reason)
+			return fmt.Sprintf("the video is %s, %s", v.Stage, v.Reason)
 		}
 		return ""
 	})
@@ -202,13 +202,13 @@ func (c *testCluster) clientScript(env []string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-func (c *testCluster) nodeSDK(t *testing.T) {
+func (c *testCluster) testNodeSDK(t *testing.T) {
 	picture := filepath.Join(t.TempDir(), "picture.png")
 	out, err := exec.Command("ffmpeg", "-v", "error", "-f", "lavfi", "-i", "testsrc=size=320x180", "-frames:v", "1", picture).CombinedOutput()
 	if err != nil {
 		t.Fatalf("make a picture: %v\n%s", err, out)
 	}
-	cmd := c.clientScript([]string{"OPENAI_BASE_URL=" + c.gangd + "/v1", "OPENAI_API_KEY=" + c.user("maker").token, "OTHER_API_KEY=" + c.user("small").token}, "videos.mjs", picture)
+	cmd := c.clientScript([]string{"OPENAI_BASE_URL=" + c.gangdURL + "/v1", "OPENAI_API_KEY=" + c.user("maker").token, "OTHER_API_KEY=" + c.user("small").token}, "videos.mjs", picture)
 	out, err = cmd.CombinedOutput()
 	t.Logf("%s", out)
 	if err != nil {
@@ -216,14 +216,14 @@ func (c *testCluster) nodeSDK(t *testing.T) {
 	}
 }
 
-// tourVideoPage goes through the video page in a browser, as a user with a token.
-func (c *testCluster) tourVideoPage(t *testing.T) {
+// testVideoPage goes through the video page in a browser, as a user with a token.
+func (c *testCluster) testVideoPage(t *testing.T) {
 	if *screenshotDir != "" {
 		must(t, os.MkdirAll(*screenshotDir, 0o755))
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
 	defer cancel()
-	must(t, uitest.Tour(ctx, c.gangd, c.user("visitor").token, *screenshotDir))
+	must(t, uitest.Tour(ctx, c.gangdURL, c.user("visitor").token, *screenshotDir))
 }
 
 // burstPrompts returns the prompts of a burst.
@@ -250,9 +250,9 @@ type requestedVideo struct {
 	video client.Video
 }
 
-// survivesBurst has several tenants request many videos, at 15 per second, while a rank, gangd, the webhook receiver
-// and moderation fail. Each video must succeed, and be stored, announced and charged exactly once.
-func (c *testCluster) survivesBurst(moderation *classifier) {
+// testVideoBurst makes several tenants request many videos, at 15 per second, while a rank, gangd, the webhook
+// receiver and moderation fail. Each video must succeed, and be stored, announced and charged exactly once.
+func (c *testCluster) testVideoBurst(moderation *classifier) {
 	const perSecond = 15
 	users := []user{c.user("one"), c.user("two"), c.user("three")}
 	webhooks := c.startReceiver(users)
@@ -269,30 +269,30 @@ func (c *testCluster) survivesBurst(moderation *classifier) {
 			count.Add(1)
 			<-tick.C
 		}
-		c.t.Logf("%d videos were asked for within %s", *burstSize, time.Since(began).Round(time.Millisecond))
+		c.t.Logf("%d videos were requested within %s", *burstSize, time.Since(began).Round(time.Millisecond))
 	})
-	after := func(n int) {
-		c.eventually(waitTimeout, fmt.Sprintf("%d are asked for", n), func() string {
+	awaitRequests := func(n int) {
+		c.eventually(waitTimeout, fmt.Sprintf("%d videos are requested", n), func() string {
 			if count.Load() < int64(n) {
 				return "not yet"
 			}
 			return ""
 		})
 	}
-	after(*burstSize / 6)
+	awaitRequests(*burstSize / 6)
 	moderation.broken.Store(true)
-	after(*burstSize / 3)
+	awaitRequests(*burstSize / 3)
 	c.killSomeRank()
 	webhooks.stop()
-	after(*burstSize / 2)
-	c.agent("kill", "gangd-0")
-	c.agent("start", "gangd-0")
+	awaitRequests(*burstSize / 2)
+	c.controlAgent("kill", "gangd-0")
+	c.controlAgent("start", "gangd-0")
 	moderation.broken.Store(false)
-	after(*burstSize * 2 / 3)
+	awaitRequests(*burstSize * 2 / 3)
 	webhooks.start()
 	requests.Wait()
-	for i, w := range created {
-		created[i].video = w.user.awaitEnd(w.video.ID, 10*time.Minute)
+	for i, requested := range created {
+		created[i].video = requested.user.awaitEnd(requested.video.ID, 10*time.Minute)
 	}
 	c.t.Logf("all ended within %s", time.Since(began).Round(time.Millisecond))
 	c.requirePublishedOnce(created)
@@ -304,7 +304,7 @@ func (c *testCluster) survivesBurst(moderation *classifier) {
 func (c *testCluster) killSomeRank() {
 	c.eventually(waitTimeout, "a rank runs", func() string {
 		ranks := c.allRanks() // an idle lane may close after the scan
-		return missingUnless(len(ranks) > 0 && syscall.Kill(ranks[0].pid, syscall.SIGKILL) == nil, "none does")
+		return missingUnless(len(ranks) > 0 && syscall.Kill(ranks[0].pid, syscall.SIGKILL) == nil, "no rank is running")
 	})
 }
 
@@ -315,10 +315,10 @@ func (c *testCluster) requirePublishedOnce(created []requestedVideo) {
 	must(c.t, err)
 	defer store.Close()
 	seen := make(map[string]bool)
-	for _, w := range created {
-		v := w.video
+	for _, requested := range created {
+		v := requested.video
 		if *v.Outcome != client.StageSucceeded || seen[v.ID] {
-			c.t.Errorf("%s is %s (%+v), twice: %t", v.ID, *v.Outcome, v.Error, seen[v.ID])
+			c.t.Errorf("%s is %s (%+v), duplicate ID: %t; want a success with a unique ID", v.ID, *v.Outcome, v.Error, seen[v.ID])
 			continue
 		}
 		seen[v.ID] = true
@@ -327,13 +327,13 @@ func (c *testCluster) requirePublishedOnce(created []requestedVideo) {
 		results, err := store.Keys(c.t.Context(), "artifacts/"+v.Gang+"/")
 		must(c.t, err)
 		if files := slices.DeleteFunc(results, func(key string) bool { return !strings.HasSuffix(key, ".mp4") }); len(files) != 1 || files[0] != manifest.Files.Video.Key {
-			c.t.Errorf("%s has the films %v, and %s is published", v.ID, files, manifest.Files.Video.Key)
+			c.t.Errorf("%s has the video files %v, want only the published %s", v.ID, files, manifest.Files.Video.Key)
 		}
-		response, err := http.Get(c.gangd + v.Links["video"])
+		response, err := http.Get(c.gangdURL + v.Links["video"])
 		must(c.t, err)
 		response.Body.Close()
 		if response.StatusCode != http.StatusOK || response.ContentLength != manifest.Files.Video.Bytes {
-			c.t.Errorf("%s: its link answers with %s and %d bytes", v.ID, response.Status, response.ContentLength)
+			c.t.Errorf("%s: the link returns %s and %d bytes, want 200 and the manifest's size", v.ID, response.Status, response.ContentLength)
 		}
 	}
 }
@@ -343,11 +343,11 @@ func (c *testCluster) requireCharges(users []user, created []requestedVideo) {
 	c.t.Helper()
 	cost := make(map[string]video.Money)
 	count := make(map[string]int)
-	for _, w := range created {
-		amount, err := video.ParseMoney(w.video.Cost.Amount)
+	for _, requested := range created {
+		amount, err := video.ParseMoney(requested.video.Cost.Amount)
 		must(c.t, err)
-		cost[w.user.tenant] += amount
-		count[w.user.tenant]++
+		cost[requested.user.tenant] += amount
+		count[requested.user.tenant]++
 	}
 	for _, u := range users {
 		var usage client.Usage
@@ -362,7 +362,7 @@ func (c *testCluster) requireCharges(users []user, created []requestedVideo) {
 		}
 		c.t.Logf("%s pays %s for %d videos, which took %.1f GPU-seconds", u.tenant, sum, videos, usage.GPUSeconds)
 		if sum != cost[u.tenant] || videos != count[u.tenant] || sum == 0 {
-			c.t.Errorf("%s is charged %s for %d videos, and its %d cost %s", u.tenant, sum, videos, count[u.tenant], cost[u.tenant])
+			c.t.Errorf("%s is charged %s for %d videos, want %d videos and %s", u.tenant, sum, videos, count[u.tenant], cost[u.tenant])
 		}
 	}
 }
@@ -410,10 +410,10 @@ func (r *receiver) stop() {
 func (r *receiver) deliveries() (events map[string][]string, refused []string) {
 	text, err := os.ReadFile(r.log)
 	if err != nil {
-		return nil, nil // nothing yet
+		return nil, nil // no delivery has been logged yet
 	}
 	events = make(map[string][]string)
-	had := make(map[string]bool)
+	seen := make(map[string]bool)
 	for line := range strings.Lines(string(text)) {
 		var e struct {
 			Delivery, Type, Error string
@@ -423,8 +423,8 @@ func (r *receiver) deliveries() (events map[string][]string, refused []string) {
 		switch {
 		case e.Error != "":
 			refused = append(refused, e.Error)
-		case !had[e.Delivery]:
-			had[e.Delivery] = true
+		case !seen[e.Delivery]:
+			seen[e.Delivery] = true
 			events[e.Video] = append(events[e.Video], e.Type)
 		}
 	}
@@ -434,65 +434,65 @@ func (r *receiver) deliveries() (events map[string][]string, refused []string) {
 func (r *receiver) requireEventsOnce(created []requestedVideo) {
 	r.t.Helper()
 	want := []string{video.EventInProgress, video.EventCompleted}
-	r.eventually(5*time.Minute, "each video is told of", func() string {
+	r.eventually(5*time.Minute, "the receiver has each video's events", func() string {
 		events, refused := r.deliveries()
 		if len(refused) > 0 {
 			r.t.Fatalf("signatures are refused: %v", refused)
 		}
-		for _, w := range created {
-			if got := events[w.video.ID]; !slices.Equal(got, want) {
-				return fmt.Sprintf("of %s it was told %v", w.video.ID, got)
+		for _, requested := range created {
+			if got := events[requested.video.ID]; !slices.Equal(got, want) {
+				return fmt.Sprintf("video %s has the events %v", requested.video.ID, got)
 			}
 		}
 		if len(events) != len(created) {
-			r.t.Fatalf("it was told of %d videos, there are %d", len(events), len(created))
+			r.t.Fatalf("the receiver has events of %d videos, want %d", len(events), len(created))
 		}
 		return ""
 	})
 }
 
-// changesModels restarts gangd while videos are in every stage, and points the alias to a new model version. Videos
+// testModelChange restarts gangd while videos are in every stage, and points the alias to a new model version. Videos
 // that were already accepted must keep the old version.
-func (c *testCluster) changesModels(moderation *classifier) {
+func (c *testCluster) testModelChange(moderation *classifier) {
 	u := c.user("narrow")
-	before := map[string]bool{u.requestVideo("", "a star").ID: true}
-	c.eventually(waitTimeout, "one is done", func() string { return c.missingStage(u, before, client.StageSucceeded) })
+	oldVideos := map[string]bool{u.requestVideo("", "a star").ID: true}
+	c.eventually(waitTimeout, "one video has succeeded", func() string { return c.missingStage(u, oldVideos, client.StageSucceeded) })
 	for i := range 3 {
-		before[u.requestVideo("", fmt.Sprintf("a ball, number %d", i)).ID] = true
+		oldVideos[u.requestVideo("", fmt.Sprintf("a ball, number %d", i)).ID] = true
 	}
-	c.eventually(waitTimeout, "another one runs", func() string { return c.missingStage(u, before, client.StageRunning) })
+	c.eventually(waitTimeout, "another video runs", func() string { return c.missingStage(u, oldVideos, client.StageRunning) })
 	moderation.hold.Lock()
-	held := sync.OnceFunc(moderation.hold.Unlock)
-	defer held()
+	releaseModeration := sync.OnceFunc(moderation.hold.Unlock)
+	defer releaseModeration()
 	for i := range 8 { // the tenant may have four active videos
-		before[u.requestVideo("", fmt.Sprintf("a boat, number %d", i)).ID] = true
+		oldVideos[u.requestVideo("", fmt.Sprintf("a boat, number %d", i)).ID] = true
 	}
-	c.eventually(waitTimeout, "some wait for moderation, some for others", func() string {
-		return c.missingStage(u, before, client.StageModerating, client.StageQueued)
+	c.eventually(waitTimeout, "some videos are in moderation, and some are queued", func() string {
+		return c.missingStage(u, oldVideos, client.StageModerating, client.StageQueued)
 	})
-	c.agent("stop", "gangd-0")
+	c.controlAgent("stop", "gangd-0")
 	c.setVideoConfig(videoConfig(moderation.address, "ddim-2", "ddim-1", "ddim-2"))
-	c.agent("start", "gangd-0")
-	held()
+	c.controlAgent("start", "gangd-0")
+	releaseModeration()
 	if v := u.awaitEnd(u.requestVideo("", "a star").ID, waitTimeout); *v.Outcome != client.StageSucceeded || v.ModelVersion != "ddim-2" {
-		c.t.Errorf("after the change a video is %s, of %s", *v.Outcome, v.ModelVersion)
+		c.t.Errorf("after the change, a new video is %s with version %s, want a success with ddim-2", *v.Outcome, v.ModelVersion)
 	}
-	for _, id := range slices.Sorted(maps.Keys(before)) {
+	for _, id := range slices.Sorted(maps.Keys(oldVideos)) {
 		if v := u.awaitEnd(id, 2*time.Minute); *v.Outcome != client.StageSucceeded || v.ModelVersion != "ddim-1" {
-			c.t.Errorf("%s is %s, of %s: %+v", id, *v.Outcome, v.ModelVersion, v.Error)
+			c.t.Errorf("%s is %s with version %s, want a success with ddim-1: %+v", id, *v.Outcome, v.ModelVersion, v.Error)
 		}
 	}
 }
 
 // missingStage returns "" if each wanted stage has one of the videos in it, and otherwise describes their stages.
-func (c *testCluster) missingStage(u user, of map[string]bool, want ...client.VideoStage) string {
+func (c *testCluster) missingStage(u user, videoIDs map[string]bool, want ...client.VideoStage) string {
 	found := make(map[client.VideoStage]int)
-	for id := range of {
+	for id := range videoIDs {
 		found[u.video(id).Stage]++
 	}
 	for _, s := range want {
 		if found[s] == 0 {
-			return fmt.Sprintf("they are %v", found)
+			return fmt.Sprintf("the videos' stages are %v", found)
 		}
 	}
 	return ""

@@ -58,9 +58,10 @@ func (g decoderGate) held() []process {
 	})
 }
 
-// validatedOnNodes renders six videos on the only eligible node, and blocks their decoders. An interactive video
-// overtakes them, and then a node is killed. A late heartbeat may move any decode to another host.
-func (g decoderGate) validatedOnNodes(t *testing.T, c *testCluster) {
+// testValidatedOnNodes renders six videos on the only eligible node, and blocks their decoders. An interactive video
+// overtakes them, and then a node is killed. The test does not assume where a video is decoded, because a late
+// heartbeat may move any decode to another host.
+func (g decoderGate) testValidatedOnNodes(t *testing.T, c *testCluster) {
 	const finals, admitted = 6, 4
 	c.configOf("gangd-0").reload("", `default = "ddim"`, fmt.Sprint("default = \"ddim\"\nmax_validating = ", admitted), "step_ms = 250", "step_ms = 1",
 		"checkpoint {}", `tier "interactive" { within = "10s" }`)
@@ -82,7 +83,7 @@ func (g decoderGate) validatedOnNodes(t *testing.T, c *testCluster) {
 	onOrigin := c.countDecodes("origin")
 	c.eventually(waitTimeout, "a draft is decoded on its node", func() string {
 		draft()
-		return missingUnless(onOrigin() == 1, "%v were", onOrigin())
+		return missingUnless(onOrigin() == 1, "%v videos were decoded on their own node", onOrigin())
 	})
 
 	release := g.hold(t)
@@ -97,7 +98,7 @@ func (g decoderGate) validatedOnNodes(t *testing.T, c *testCluster) {
 			reasons[fmt.Sprint(v.Stage, ": ", v.Reason)]++
 		}
 		return missingUnless(reasons["validating: validating the video"] == admitted && len(g.held()) == admitted &&
-			reasons["validating: rendered; waiting for validation"] == finals-admitted, "they are %v", reasons)
+			reasons["validating: rendered; waiting for validation"] == finals-admitted, "the videos' stages are %v", reasons)
 	}
 	c.eventually(waitTimeout, "the final renders are validating", allValidating)
 	c.eventually(waitTimeout, "their GPUs are free", c.describeHeldGPU)
@@ -112,18 +113,18 @@ func (g decoderGate) validatedOnNodes(t *testing.T, c *testCluster) {
 			node = fmt.Sprint("client-", i)
 			driver, decoders = c.decodersOf(node, g.held())
 		}
-		return missingUnless(len(decoders) > 0, "none does")
+		return missingUnless(len(decoders) > 0, "no node is decoding")
 	})
 	onOrigin = c.countDecodes("origin")
 	onOthers := c.countDecodes("other_node")
-	c.agent("kill", node)
-	defer c.agent("start", node)
-	_ = syscall.Kill(driver, syscall.SIGKILL) // it may have exited with Nomad
+	c.controlAgent("kill", node)
+	defer c.controlAgent("start", node)
+	_ = syscall.Kill(driver, syscall.SIGKILL) // the driver may have exited with Nomad
 	c.eventually(waitTimeout, "the node's decoders die with it", func() string {
 		left := slices.DeleteFunc(processes(), func(p process) bool {
 			return !slices.ContainsFunc(decoders, func(d process) bool { return p.pid == d.pid || p.pid == d.parent })
 		})
-		return missingUnless(len(left) == 0, "these are left: %v", left)
+		return missingUnless(len(left) == 0, "processes %v are left", left)
 	})
 	release()
 	var created []requestedVideo
@@ -144,8 +145,8 @@ func (c *testCluster) countDecodes(place string) func() float64 {
 }
 
 // decodersOf returns a node's driver plugin PID and its ffmpeg processes, and checks their user.
-func (c *testCluster) decodersOf(node string, all []process) (driver int, own []process) {
-	nomad, err := strconv.Atoi(c.agent("pid", node))
+func (c *testCluster) decodersOf(node string, all []process) (driver int, decoders []process) {
+	nomad, err := strconv.Atoi(c.controlAgent("pid", node))
 	must(c.t, err)
 	for _, p := range all {
 		plugin := parentOf(fmt.Sprint("/proc/", p.parent))
@@ -157,7 +158,7 @@ func (c *testCluster) decodersOf(node string, all []process) (driver int, own []
 			c.t.Errorf("ffmpeg does not run as user and group 65533:\n%s", status)
 		}
 		driver = plugin
-		own = append(own, p)
+		decoders = append(decoders, p)
 	}
-	return driver, own
+	return driver, decoders
 }

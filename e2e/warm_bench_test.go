@@ -27,7 +27,7 @@ var (
 
 const (
 	overloadNodes, overloadGPUs = 3, 4
-	overloadDemand              = 1.2 // of capacity
+	overloadDemand              = 1.2 // demand as a multiple of the cluster's capacity
 )
 
 // overloadLoads are the load times of the models m0, m1 and m2.
@@ -50,9 +50,9 @@ func BenchmarkWarmStarts(b *testing.B) {
 		must(b, err)
 		vars["bin_dir"] = dir
 	}
-	c := start(b, options{base: *overloadPort, clients: overloadNodes, vars: vars})
+	c := startCluster(b, clusterOptions{basePort: *overloadPort, clients: overloadNodes, vars: vars})
 	for i, load := range overloadLoads {
-		c.template(fmt.Sprint("m", i), []string{"-load", load})
+		c.registerVariant(fmt.Sprint("m", i), []string{"-load", load})
 	}
 	trace := overloadTrace()
 	simulated := c.simulateArrivals(trace)
@@ -96,7 +96,7 @@ func overloadTrace() []arrival {
 func (c *testCluster) submitArrival(a arrival) {
 	body := fmt.Sprintf(`{"name": %q, "template": %[1]q, "tier": %q, "gpus": 1, "checkpoint": {"every": "10s"},
 		"params": {"steps": %d, "step_ms": 1000, "frames": 1, "clips": 1, "width": 64, "height": 64}}`, a.model, a.tier, a.seconds)
-	resp, err := c.client.Post(c.gangd+"/v1/gangs", "application/json", strings.NewReader(body))
+	resp, err := c.client.Post(c.gangdURL+"/v1/gangs", "application/json", strings.NewReader(body))
 	must(c.t, err)
 	defer resp.Body.Close()
 	if reply, err := io.ReadAll(resp.Body); err != nil || resp.StatusCode/100 != 2 {
@@ -120,7 +120,7 @@ func (c *testCluster) simulateArrivals(trace []arrival) report.Row {
 	out := c.run("gangd", "trace", "-cluster", clusterFile, "-until", overloadFor.String(), "-json",
 		"-checkpoint-every", "10s", "-checkpoint-cost", "500ms", "-checkpoint-restore", "100ms", traceFile)
 	var reports []report.Report
-	must(c.t, json.Unmarshal([]byte(out[strings.Index(out, "["):]), &reports)) // after the warnings
+	must(c.t, json.Unmarshal([]byte(out[strings.Index(out, "["):]), &reports)) // the JSON follows any warnings
 	return reports[0].All
 }
 

@@ -20,9 +20,9 @@ var (
 // laneIdle is how long lanes of startLanesCluster wait for another gang.
 const laneIdle = 5 * time.Second
 
-// warmLanes runs gangs one after another on one node. All but the first must reuse a running runner.
-func warmLanes(t *testing.T, c *testCluster) {
-	c.template("warm", []string{"-load", loadTime.String()})
+// testWarmLanes runs gangs one after another on one node. All but the first must reuse a running runner.
+func testWarmLanes(t *testing.T, c *testCluster) {
+	c.registerVariant("warm", []string{"-load", loadTime.String()})
 	cold := c.awaitState(c.submit(warmGang("cold")), time.Minute, gang.Succeeded)
 	t.Logf("in a new lane the first step came %d ms after the submission", cold.Times.Stepped-cold.Accepted)
 
@@ -39,11 +39,11 @@ func warmLanes(t *testing.T, c *testCluster) {
 		runs = append(runs, c.awaitState(gang.ID(id), time.Minute, gang.Succeeded))
 	}
 	slices.SortFunc(runs, func(a, b ganginfo.Status) int { return int(a.Times.Started - b.Times.Started) })
-	t.Logf("in an idle lane it came %d ms after the submission", runs[0].Times.Stepped-runs[0].Accepted)
+	t.Logf("in an idle lane the first step came %d ms after the submission", runs[0].Times.Stepped-runs[0].Accepted)
 	var pauses []int64
 	for i, s := range runs {
 		if s.Artifact.SHA256 != cold.Artifact.SHA256 || s.Members[0].Lane != cold.Members[0].Lane || s.Attempt != 1 {
-			t.Errorf("gang %s made %s in lane %s, attempt %d; the first one made %s in lane %s", s.ID, s.Artifact.SHA256, s.Members[0].Lane, s.Attempt, cold.Artifact.SHA256, cold.Members[0].Lane)
+			t.Errorf("gang %s produced %s in lane %s, attempt %d; want attempt 1, and %s in lane %s like the first gang", s.ID, s.Artifact.SHA256, s.Members[0].Lane, s.Attempt, cold.Artifact.SHA256, cold.Members[0].Lane)
 		}
 		if i > 0 {
 			pauses = append(pauses, s.Times.Started-runs[i-1].Times.Ended)
@@ -61,38 +61,38 @@ func warmLanes(t *testing.T, c *testCluster) {
 			t.Errorf("metric %s is missing or zero", series)
 		}
 	}
-	c.staysWarm(cold)
+	c.requireStaysWarm(cold)
 	c.requireChargesMatchUsage()
 	c.awaitIdle(laneIdle + waitTimeout)
 }
 
-// staysWarm checks that neither a rejected input nor a cancel ends the processes in which the first gang ran.
-func (c *testCluster) staysWarm(first ganginfo.Status) {
+// requireStaysWarm checks that neither a rejected input nor a cancel ends the processes in which the first gang ran.
+func (c *testCluster) requireStaysWarm(first ganginfo.Status) {
 	submit := func(name, params string) gang.ID {
 		return c.submit(withTemplate("warm", gangFile(name, shape(8, 8), params)))
 	}
 	pids := pidsOf(c.ranks(first))
-	nextIsWarm := func(after string) {
+	requireNextIsWarm := func(after string) {
 		s := c.awaitState(c.submit(warmGang("next")), waitTimeout, gang.Succeeded)
 		if now := pidsOf(c.ranks(s)); len(pids) != 8 || !slices.Equal(now, pids) || s.Attempt != 1 || s.Artifact.SHA256 != first.Artifact.SHA256 {
-			c.t.Fatalf("after %s, attempt %d made %s in the processes %v; want %s in %v", after, s.Attempt, s.Artifact.SHA256, now, first.Artifact.SHA256, pids)
+			c.t.Fatalf("after %s, attempt %d produced %s in the processes %v; want %s in %v", after, s.Attempt, s.Artifact.SHA256, now, first.Artifact.SHA256, pids)
 		}
 	}
 	for class, params := range map[string]string{
-		"bad_params": small + "steps = 0\n",
-		"bad_prompt": brief + "fail = { rank = 3, step = 2, class = \"bad_prompt\" }\n", // the others wait in a collective
+		"bad_params": smallParams + "steps = 0\n",
+		"bad_prompt": briefParams + "fail = { rank = 3, step = 2, class = \"bad_prompt\" }\n", // the other ranks wait in a collective
 	} {
 		if s := c.awaitState(submit("refused", params), waitTimeout, gang.Failed); s.Attempt != 1 || !strings.Contains(s.Why, class) {
 			c.t.Errorf("attempt %d failed with %q, want %s", s.Attempt, s.Why, class)
 		}
-		nextIsWarm(class)
+		requireNextIsWarm(class)
 	}
-	if state := c.cancelAndVerify(c.awaitFirstStep(submit("cancelled", long)).ID); state != gang.Cancelled {
+	if state := c.cancelAndVerify(c.awaitFirstStep(submit("cancelled", longParams)).ID); state != gang.Cancelled {
 		c.t.Errorf("the cancelled gang is %s", state)
 	}
-	nextIsWarm("a cancel")
+	requireNextIsWarm("a cancel")
 }
 
 func warmGang(name string) string {
-	return withTemplate("warm", gangFile(name, shape(8, 8), brief))
+	return withTemplate("warm", gangFile(name, shape(8, 8), briefParams))
 }

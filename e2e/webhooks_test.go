@@ -22,7 +22,7 @@ type endingReceiver struct {
 
 	mu       sync.Mutex
 	verifier *standardwebhooks.Webhook
-	events   map[string]string // a summary, by event ID
+	events   map[string]string // a summary of each event, keyed by event ID
 	bodies   []byte
 }
 
@@ -80,9 +80,9 @@ func (r *endingReceiver) received() string {
 	return string(r.bodies)
 }
 
-// await waits for exactly these summaries, by event ID.
+// await waits until exactly these summaries, keyed by event ID, have been received.
 func (r *endingReceiver) await(want map[string]string) {
-	r.cluster.eventually(waitTimeout, "the webhook has received each ending", func() string {
+	r.cluster.eventually(waitTimeout, "the webhook has received the end of each gang", func() string {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if !maps.Equal(r.events, want) {

@@ -32,12 +32,12 @@ func weightsBytes() int64 { return scaled[int64](64, 256) << 20 }
 func TestWeights(t *testing.T) {
 	waitInQueue(t)
 	origin := newWeightsOrigin(t)
-	c := start(t, options{base: 16000, clients: 8, agents: 2, env: blobtest.Credentials, vars: map[string]string{"blob_url": origin.url, "gpus_per_node": "1", "ready_timeout": "4m"}})
+	c := startCluster(t, clusterOptions{basePort: 16000, clients: 8, agents: 2, env: blobtest.Credentials, vars: map[string]string{"blob_url": origin.url, "gpus_per_node": "1", "ready_timeout": "4m"}})
 	c.run("nomad", "job", "run", "e2e/testdata/compare-weights.nomad.hcl")
-	c.runParts(t,
-		part{"one origin copy", 0, origin.oneCopy},
-		part{"origin outage and modified cache", 0, origin.outageAndDamage},
-		part{"corrupt peer, dead peer and failover", 0, origin.faults},
+	c.runSubtests(t,
+		subtest{name: "one origin copy", run: origin.testOneCopy},
+		subtest{name: "origin outage and modified cache", run: origin.testOutageAndDamage},
+		subtest{name: "corrupt peer, dead peer and failover", run: origin.testDownloadFaults},
 	)
 }
 
@@ -47,7 +47,7 @@ type weightsOrigin struct {
 	s3       *blobtest.S3
 	sent     atomic.Int64
 	down     atomic.Bool
-	withheld sync.Map // from a piece's hash to a channel that is closed to release it
+	withheld sync.Map // maps a piece's hash to a channel that is closed to release the piece
 }
 
 func newWeightsOrigin(t *testing.T) *weightsOrigin {
@@ -89,12 +89,12 @@ func (w countedResponse) Write(p []byte) (int, error) {
 	return n, err
 }
 
-func (o *weightsOrigin) sentAtMost(t *testing.T, limit float64) {
+func (o *weightsOrigin) requireSentAtMost(t *testing.T, limit float64) {
 	t.Helper()
 	copies := float64(o.sent.Load()) / float64(weightsBytes())
 	t.Logf("the origin sent %.2f copies", copies)
 	if copies < 1 || copies > limit {
-		t.Errorf("want between 1 and %.1f", limit)
+		t.Errorf("want the origin to send between 1 and %.1f copies", limit)
 	}
 }
 
@@ -120,12 +120,12 @@ func (o *weightsOrigin) push(c *testCluster, name string, bytes int64) pushedMod
 	return m
 }
 
-// use submits a gang whose members compare their model directory with the original.
-func (m pushedModel) use(nodes int) gang.ID {
+// submitComparison submits a gang whose members compare their model directory with the original.
+func (m pushedModel) submitComparison(nodes int) gang.ID {
 	return m.submit(fmt.Sprintf("gang %q {\n template = \"compare-weights\"\n model = %[1]q\n gpus = %d\n params = { original = %q }\n}\n", m.name, nodes, m.source))
 }
 
-func (m pushedModel) succeeds(id gang.ID) ganginfo.Status {
+func (m pushedModel) requireSuccess(id gang.ID) ganginfo.Status {
 	m.t.Helper()
 	s := m.awaitState(id, weightsTimeout, gang.Succeeded)
 	if s.Failures > 0 {
@@ -134,11 +134,11 @@ func (m pushedModel) succeeds(id gang.ID) ganginfo.Status {
 	return s
 }
 
-func (m pushedModel) waitsWith(id gang.ID, text string) {
+func (m pushedModel) awaitWeightsWait(id gang.ID, text string) {
 	m.t.Helper()
 	m.eventually(weightsTimeout, "the gang waits with "+text, func() string {
 		if s := m.status(id); s.Code != client.WaitWeights || !strings.Contains(s.Reason, text) {
-			return fmt.Sprintf("it is %s: %s: %s", s.State, s.Code, s.Reason)
+			return fmt.Sprintf("the gang is %s: %s: %s", s.State, s.Code, s.Reason)
 		}
 		return ""
 	})
@@ -172,10 +172,10 @@ func (m pushedModel) overwrite(node, subdir string) {
 	must(m.t, errors.Join(err, f.Close()))
 }
 
-func (o *weightsOrigin) oneCopy(t *testing.T, c *testCluster) {
+func (o *weightsOrigin) testOneCopy(t *testing.T, c *testCluster) {
 	m := o.push(c, "first", weightsBytes())
-	m.succeeds(m.use(8))
-	o.sentAtMost(t, 1.5)
+	m.requireSuccess(m.submitComparison(8))
+	o.requireSentAtMost(t, 1.5)
 	for _, source := range []string{"origin", "peer"} {
 		series := fmt.Sprintf("gangd_weights_downloaded_bytes_total{source=%q}", source)
 		copies := (c.metric(0, series) + c.metric(1, series)) / float64(weightsBytes())
@@ -187,26 +187,26 @@ func (o *weightsOrigin) oneCopy(t *testing.T, c *testCluster) {
 	}
 }
 
-func (o *weightsOrigin) outageAndDamage(t *testing.T, c *testCluster) {
+func (o *weightsOrigin) testOutageAndDamage(t *testing.T, c *testCluster) {
 	m := o.push(c, "small", 1<<20)
 	o.down.Store(true)
 	defer o.down.Store(false)
-	id := m.use(8)
-	m.waitsWith(id, "cannot read the blob store")
+	id := m.submitComparison(8)
+	m.awaitWeightsWait(id, "cannot read the blob store")
 	t.Log(c.run("gangd", "explain", string(id)))
-	m.succeeds(c.submit(gangFile("meanwhile", "gpus = 1", brief)))
+	m.requireSuccess(c.submit(gangFile("meanwhile", "gpus = 1", briefParams)))
 	o.down.Store(false)
-	m.succeeds(id)
+	m.requireSuccess(id)
 
 	m.overwrite("client-3", "files")
-	s := m.succeeds(m.use(8))
+	s := m.requireSuccess(m.submitComparison(8))
 	if !slices.ContainsFunc(s.Attempts, func(a gang.Attempt) bool { return a.Failure == "weights_unusable" }) {
 		t.Errorf("the modified copy was not noticed: %+v", s.Attempts)
 	}
 }
 
-// faults withholds most of the model, so that every fault happens in the middle of the download.
-func (o *weightsOrigin) faults(t *testing.T, c *testCluster) {
+// testDownloadFaults withholds most of the model, so that every fault happens in the middle of the download.
+func (o *weightsOrigin) testDownloadFaults(t *testing.T, c *testCluster) {
 	available := weightsBytes() / 4
 	m := o.push(c, "second", weightsBytes())
 	released := make(chan struct{})
@@ -218,23 +218,23 @@ func (o *weightsOrigin) faults(t *testing.T, c *testCluster) {
 	m.awaitCopies(1, available)
 	m.overwrite("client-0", "partial")
 	c.run("gangd", "model", "prefetch", "-detach", m.name)
-	id := m.use(7)
+	id := m.submitComparison(7)
 	copies := m.awaitCopies(8, available)
-	m.waitsWith(id, "25%")
+	m.awaitWeightsWait(id, "25%")
 	t.Log(c.run("gangd", "status", string(id)), c.run("gangd", "model", "status", m.name))
 
 	reader := slices.IndexFunc(copies, func(c client.VersionCopy) bool { return c.Source == weights.Origin })
 	c.killNode(copies[max(0, reader)].Name)
 	agents := &failoverCluster{testCluster: c}
 	leader := agents.leader()
-	c.agent("kill", leader)
+	c.controlAgent("kill", leader)
 	if leader == "gangd-0" {
-		c.gangd = c.addressOf(1)
+		c.gangdURL = c.addressOf(1)
 	}
 	close(released)
 	m.awaitCopies(7, weightsBytes())
-	m.succeeds(id)
-	o.sentAtMost(t, 3)
+	m.requireSuccess(id)
+	o.requireSentAtMost(t, 3)
 	if now := agents.leader(); now == leader {
 		t.Errorf("%s still leads", now)
 	}

@@ -21,7 +21,7 @@ import (
 // The recorder compiles this file alone against a release, so it must not use the
 // package's other files. After a refactoring, adapt the expressions and keep the keys.
 
-// settings holds values by their HCL names, which are more stable than Go field names.
+// settings maps HCL names, which are more stable than Go field names, to their values.
 type settings map[string]any
 
 // configValues parses the agent configurations and gang files in a directory.

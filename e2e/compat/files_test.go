@@ -47,7 +47,8 @@ func copyStore(t *testing.T, release string) *blob.Store {
 	return openStore(t, dir)
 }
 
-// This covers what a resume does not show, such as the numbers of saves and the evidence that a save is complete.
+// The test covers the values that a resume does not show, such as the numbers of saves and the evidence that a save
+// is complete.
 func TestCheckpoints_KeepEveryValue(t *testing.T) {
 	eachRelease(t, "blob", func(t *testing.T, dir string) {
 		store := copyStore(t, dir)

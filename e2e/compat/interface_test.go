@@ -125,8 +125,8 @@ func TestSources_DeclareReleasedNames(t *testing.T) {
 	requireNames(t, "code", names.Codes, `"NAME"`, code)
 	requireNames(t, "make target", names.Targets, `^NAME:`, read(t, root, "Makefile"))
 	for plugin, attributes := range names.Plugins {
-		own := map[string][]pluginsettings.Setting{"driver": pluginsettings.Driver, "device": pluginsettings.Device}[plugin]
-		requireAll(t, "plugin setting", attributes, slices.Collect(maps.Keys(pluginsettings.Schema(own).GetObject().GetAttributes())))
+		settings := map[string][]pluginsettings.Setting{"driver": pluginsettings.Driver, "device": pluginsettings.Device}[plugin]
+		requireAll(t, "plugin setting", attributes, slices.Collect(maps.Keys(pluginsettings.Schema(settings).GetObject().GetAttributes())))
 	}
 }
 

@@ -19,7 +19,7 @@ func missing(path string, released, current any, volatile []string) (out []strin
 	changed := []string{fmt.Sprintf("%s: was %v, is %v", path, released, current)}
 	switch was := released.(type) {
 	case map[string]any:
-		is, ok := current.(map[string]any)
+		currentValue, ok := current.(map[string]any)
 		if !ok {
 			return changed
 		}
@@ -27,19 +27,19 @@ func missing(path string, released, current any, volatile []string) (out []strin
 			if isDropped(path + "." + name) {
 				continue
 			}
-			if value, present := is[name]; !present {
+			if value, present := currentValue[name]; !present {
 				out = append(out, path+"."+name+": removed")
 			} else if !slices.Contains(volatile, name) || reflect.TypeOf(value) != reflect.TypeOf(was[name]) {
 				out = append(out, missing(path+"."+name, was[name], value, volatile)...)
 			}
 		}
 	case []any:
-		is, ok := current.([]any)
-		if !ok || len(is) != len(was) {
+		currentValue, ok := current.([]any)
+		if !ok || len(currentValue) != len(was) {
 			return changed
 		}
 		for i := range was {
-			out = append(out, missing(fmt.Sprintf("%s[%d]", path, i), was[i], is[i], volatile)...)
+			out = append(out, missing(fmt.Sprintf("%s[%d]", path, i), was[i], currentValue[i], volatile)...)
 		}
 	default:
 		if released != current {

@@ -13,9 +13,9 @@ var removedSettings = []string{
 	"videos.webhooks",
 }
 
-// removedNames are the other parts of the previous release's interface that are gone, by kind. Each needs an upgrade step in
-// docs/reference/releases.md. A name of gangrun or of the Go client is the first word of its lines in gangrun.txt or client.txt.
-// Empty the lists when you record a release.
+// removedNames lists, for each kind, the other parts of the previous release's interface that are gone. Each needs an
+// upgrade step in docs/reference/releases.md. A name of gangrun or of the Go client is the first word of its lines in
+// gangrun.txt or client.txt. Empty the lists when you record a release.
 var removedNames = map[string][]string{
 	"plugin setting":     {"lane_namespace", "partial_output_max_mib"},
 	"Terraform variable": {"node_timeout"},

@@ -50,7 +50,7 @@ type consulPair struct {
 	Value []byte
 }
 
-// This covers what the API does not show, or what changes with the date, such as pool orders and learned times.
+// The test covers the values that the API does not show, or that change with the date, such as pool orders and learned times.
 func TestConsulRecords_KeepEveryValue(t *testing.T) {
 	eachFixture(t, "consul*.json", func(t *testing.T, path string) {
 		for _, p := range decode[[]consulPair](t, read(t, path)) {
@@ -100,7 +100,7 @@ func TestWeightsCache_OpensWithEveryVersionReady(t *testing.T) {
 // A replay also fails if the scheduling rules have changed since a release, but replay.Revision has not.
 func TestRecording_PrintsEveryValue(t *testing.T) {
 	eachFixture(t, "recording*.jsonl", func(t *testing.T, path string) {
-		recorded := lines(read(t, path))[1:] // after the header
+		recorded := lines(read(t, path))[1:] // skip the header line
 		printed := lines(gangd(t, "sim", "-replay", path, "-json"))
 		if len(printed) != len(recorded) {
 			t.Fatalf("%d of %d steps are printed", len(printed), len(recorded))

@@ -27,17 +27,17 @@ func benchmarkCheckpoint(b *testing.B, shards int) {
 	m := checkpoint.Manifest{Gang: "train-1", Saved: gang.Saved{Attempt: 1, Step: 1}}
 	var up, down comparison
 	for b.Loop() {
-		up.plain.add(b, func() { copyFiles(b, source, s.plain) })
-		down.plain.add(b, func() { copyFiles(b, s.plain, target) })
+		up.plain.measure(b, func() { copyFiles(b, source, s.plain) })
+		down.plain.measure(b, func() { copyFiles(b, s.plain, target) })
 		s.clearPlain(b)
-		empty(b, target)
+		clearDir(b, target)
 
 		var files []checkpoint.File
-		up.gangd.add(b, func() { files = putFiles(b, s, m.Point(), source, names) })
-		down.gangd.add(b, func() { must(b, m.Download(b.Context(), s.Store, files, openRoot(b, target))) })
+		up.gangd.measure(b, func() { files = putFiles(b, s, m.Point(), source, names) })
+		down.gangd.measure(b, func() { must(b, m.Download(b.Context(), s.Store, files, openRoot(b, target))) })
 		run(b, "diff", "--recursive", "--brief", source, target)
 		s.clear(b, "checkpoints/")
-		empty(b, target)
+		clearDir(b, target)
 	}
 	up.report(b, "store")
 	down.report(b, "restore")

@@ -50,8 +50,8 @@ func openRoot(b *testing.B, dir string) *os.Root {
 	return root
 }
 
-// empty deletes the content of a directory.
-func empty(b *testing.B, dir string) {
+// clearDir deletes the content of a directory.
+func clearDir(b *testing.B, dir string) {
 	entries, err := os.ReadDir(dir)
 	must(b, err)
 	for _, entry := range entries {
@@ -66,7 +66,7 @@ func run(b *testing.B, command ...string) {
 	}
 }
 
-// cost sums the runs of one side of a comparison.
+// cost holds the total time and the peak memory of the runs of one side of a comparison.
 type cost struct {
 	runs         int
 	elapsed, cpu time.Duration
@@ -74,8 +74,8 @@ type cost struct {
 	peakKiB int
 }
 
-// add times a transfer, and the sync of the file system after it.
-func (c *cost) add(b *testing.B, transfer func()) {
+// measure times a transfer, and the sync of the file system after it, and adds the result to c.
+func (c *cost) measure(b *testing.B, transfer func()) {
 	const resetPeak = "5" // see proc_pid_clear_refs(5)
 	run(b, "sync", "--file-system", os.TempDir())
 	debug.FreeOSMemory()
@@ -109,7 +109,7 @@ func peakKiB(b *testing.B) (kib int) {
 	return kib
 }
 
-// comparison is one direction of a transfer.
+// comparison holds the costs of gangd and of the plain copy, for one direction of a transfer.
 type comparison struct{ gangd, plain cost }
 
 func (c *comparison) report(b *testing.B, name string) {

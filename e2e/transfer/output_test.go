@@ -29,17 +29,17 @@ func benchmarkOutput(b *testing.B, count, size int) {
 	target := b.TempDir()
 	var up, down comparison
 	for b.Loop() {
-		up.plain.add(b, func() { plainUpload(b, s, source) })
-		down.plain.add(b, func() { plainDownload(b, s, target) })
+		up.plain.measure(b, func() { plainUpload(b, s, source) })
+		down.plain.measure(b, func() { plainDownload(b, s, target) })
 		s.clearPlain(b)
-		empty(b, target)
+		clearDir(b, target)
 
 		var archive gang.Artifact
-		up.gangd.add(b, func() { archive = upload(b, s, source) })
-		down.gangd.add(b, func() { download(b, s, archive, target) })
+		up.gangd.measure(b, func() { archive = upload(b, s, source) })
+		down.gangd.measure(b, func() { download(b, s, archive, target) })
 		run(b, "diff", "--recursive", "--brief", source, target)
 		s.clear(b, "artifacts/")
-		empty(b, target)
+		clearDir(b, target)
 	}
 	up.report(b, "upload")
 	down.report(b, "download")

@@ -53,7 +53,7 @@ func (s store) clearPlain(b *testing.B) {
 	if *withS3 {
 		run(b, "rclone", "delete", s.plain)
 	} else {
-		empty(b, s.plain)
+		clearDir(b, s.plain)
 	}
 }
 

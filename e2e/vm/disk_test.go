@@ -4,7 +4,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 )
 
-func fullDisk(m machine) {
+func testFullDisk(m machine) {
 	m.run("rm -f /run/fill /run/write")
 	hog := m.submitScript("hog", "jobspec", `
 if [[ -e $GANGD_CHECKPOINT_DIR/state ]]; then echo "resumed $(<"$GANGD_CHECKPOINT_DIR/state")"; exit; fi
@@ -23,9 +23,9 @@ head -c 200M /dev/zero >"$TMPDIR/data"`, "tenant = \"victim\"\ninfra_retries = 0
 	m.run("touch /run/fill")
 	failed := m.awaitState(hog, client.Failed)
 	if a := failed.EndedAttempt(); failed.Attempt != 1 || a.Failure != "disk_exceeded" || failed.LatestCheckpoint() == nil {
-		m.Errorf("the hog has the attempts %+v and the checkpoints %+v", failed.Attempts, failed.Checkpoints)
+		m.Errorf("the hog has the attempts %+v and the checkpoints %+v, want one attempt that failed with disk_exceeded, and a checkpoint", failed.Attempts, failed.Checkpoints)
 	}
-	m.wantText("the reason", failed.Why, "disk", "ephemeral_disk")
+	m.requireText("the reason", failed.Why, "disk", "ephemeral_disk")
 	m.awaitHealthy()
 
 	// gangd cannot relieve this pressure, so it lasts, and everything else can be checked without a race.
@@ -33,7 +33,7 @@ head -c 200M /dev/zero >"$TMPDIR/data"`, "tenant = \"victim\"\ninfra_retries = 0
 	m.run(`fallocate -l $(($(df --output=avail -k /srv/alloc | tail -n 1) - 20000))K /srv/alloc/foreign`)
 	m.Cleanup(func() { m.run("rm -f /srv/alloc/foreign") })
 	m.awaitNode("is under disk pressure", func(n client.NodeStatus) bool { return n.State == "unhealthy" && n.FailedCheck == "disk" })
-	m.wantText("doctor", m.run("! gangd doctor"), "vm", "/srv/alloc")
+	m.requireText("doctor", m.run("! gangd doctor"), "vm", "/srv/alloc")
 	late := m.submitScript("late", "jobspec", "true", "")
 	m.run("touch /run/write")
 	m.awaitGang(victim, "is requeued", func(g client.Gang) bool { return g.State == client.Queued })
@@ -43,9 +43,9 @@ head -c 200M /dev/zero >"$TMPDIR/data"`, "tenant = \"victim\"\ninfra_retries = 0
 
 	m.run("rm /srv/alloc/foreign")
 	m.awaitState(late, client.Succeeded)
-	if g := m.awaitState(victim, client.Succeeded); g.Attempts[0].Failure != "disk_full" { // it has no retry to spend
-		m.Errorf("the victim has the attempts %+v", g.Attempts)
+	if g := m.awaitState(victim, client.Succeeded); g.Attempts[0].Failure != "disk_full" { // the victim has no retries, so its success shows that the failure spent none
+		m.Errorf("the victim has the attempts %+v, want the first to fail with disk_full", g.Attempts)
 	}
-	m.wantUndisturbed(m.finishCounter(bystander))
+	m.requireUndisturbed(m.finishCounter(bystander))
 	m.awaitLog(m.run("gangd rerun -detach -resume "+hog+" 2>/dev/null"), "resumed with its state")
 }

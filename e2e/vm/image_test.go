@@ -24,8 +24,8 @@ const imageJob = `job "image" {
   }
 }`
 
-// image runs a Docker job on Debian's kernel, with an agent that is not root.
-func image(m machine) {
+// testImage runs a Docker job on Debian's kernel, with an agent that is not root.
+func testImage(m machine) {
 	m.upload("testdata/registry.py", "/root/registry.py")
 	m.run(`cd "$(mktemp -d)"; programs=$(echo /bin/{sh,cat,chown,id,sleep,stat})
 touch old .wh.old; install -d -m 1777 /mnt/shared/image; install -m 640 old /mnt/shared/image/of-root
@@ -36,15 +36,15 @@ sed -i 's/image_registries = \[\]/image_registries = ["127.0.0.1:5055"]/' /etc/g
 	m.awaitSuccess("curl -fsS http://127.0.0.1:5055/v2/")
 	m.write("/root/image.nomad.hcl", imageJob)
 	words := strings.Fields(m.run("gangd submit -detach image.nomad.hcl"))
-	id := words[len(words)-1] // after any notes
+	id := words[len(words)-1] // the ID follows any notes
 	m.awaitLog(id, "waiting")
 	inside := m.run("gangd exec " + id + " -- sh -c 'echo owners $(stat -c %u /bin/id /bin/sh /nfs/result); [ -e /nfs/of-root ] && ! cat /nfs/of-root'")
-	m.wantText("the container's files", inside, "owners 5 0 0")
-	m.wantText("the host's files", m.run("echo $(find /tmp/result /mnt/shared/image/result -uid +2099999999 | xargs cat)"), "0 0")
+	m.requireText("the container's files", inside, "owners 5 0 0")
+	m.requireText("the host's files", m.run("echo $(find /tmp/result /mnt/shared/image/result -uid +2099999999 | xargs cat)"), "0 0")
 	limit := strings.TrimSpace(m.run(`grep -x '[0-9]*' "/sys/fs/cgroup$(cut -d: -f3 /proc/$(pgrep -fx 'sleep 613')/cgroup)/memory.max"`))
 	// Ray reads this fixed path.
 	cgroup := m.run("gangd exec " + id + " -- sh -c 'echo cgroup $(cat /proc/self/cgroup /sys/fs/cgroup/memory.max)'")
-	m.wantText("the container's cgroup", cgroup, "cgroup 0::/ "+limit)
+	m.requireText("the container's cgroup", cgroup, "cgroup 0::/ "+limit)
 	m.run("gangd cancel " + id)
 	m.awaitState(id, client.Cancelled)
 }

@@ -144,8 +144,8 @@ func (m machine) installCurrent() {
 		m.prepareHost()
 		out := m.install(*currentDeb, "")
 		m.Log(out)
-		m.wantText("the output", out, "No problems found.")
-		m.wantText("boat.mp4", m.run("ffprobe "+secretsDir+"/boat.mp4"), "Video: h264")
+		m.requireText("the output", out, "No problems found.")
+		m.requireText("boat.mp4", m.run("ffprobe "+secretsDir+"/boat.mp4"), "Video: h264")
 	case installed != stamp:
 		m.uploadPackage(*currentDeb)
 		m.run("dpkg --install gangd_*.deb; systemctl restart gangd nomad")

@@ -21,12 +21,12 @@ until [[ -e $dir/%[2]s || $dir == /sys ]]; do dir=$(dirname "$dir"); done
 cat "$dir/%[2]s"`, rankPID(id), name))
 }
 
-func limits(m machine) {
+func testLimits(m machine) {
 	m.subtest("swap", func(m machine) {
 		m.run("fallocate -l 256M /swap; chmod 600 /swap; mkswap -q /swap; swapon /swap")
 		defer m.run("swapoff /swap; rm /swap")
 		id := m.submitScript("swap", "jobspec", "dd if=/dev/zero of=/dev/null bs=96M count=1", "memory = \"32MiB\"\ninfra_retries = 0")
-		m.wantText("the reason", m.awaitState(id, client.Failed).Why, "out of memory")
+		m.requireText("the reason", m.awaitState(id, client.Failed).Why, "out of memory")
 	})
 
 	m.subtest("CPU weight", func(m machine) {
@@ -44,7 +44,7 @@ rm /run/spin`, rankPID(light), rankPID(heavy))), &lightTicks, &heavyTicks)
 		m.must(err)
 		// Without weights the ratio is 1. The conversion of MHz to a weight is not linear.
 		if ratio := heavyTicks / lightTicks; !(ratio > 2.5 && ratio < 7) {
-			m.Errorf("gangs of 500 and 2500 MHz got %v and %v ticks of one CPU", lightTicks, heavyTicks)
+			m.Errorf("gangs of 500 and 2500 MHz got %v and %v ticks of one CPU, want a ratio between 2.5 and 7", lightTicks, heavyTicks)
 		}
 		m.awaitState(light, client.Succeeded)
 		m.awaitState(heavy, client.Succeeded)
@@ -76,15 +76,15 @@ for started in range(200):
             time.sleep(600)
     except BlockingIOError:
         exit(f"refused after {started} forks")'`, "infra_retries = 0")
-		m.wantText("the reason", m.awaitState(id, client.Failed).Why, "max_processes_per_gpu")
+		m.requireText("the reason", m.awaitState(id, client.Failed).Why, "max_processes_per_gpu")
 		if forks := m.lastNumber(m.awaitLog(id, "refused"), `refused after (\d+) forks`); forks < limit/2 || forks >= limit {
 			m.Errorf("the gang started %d processes under a limit of %d", forks, limit)
 		}
 	})
 }
 
-// parking switches between models of 100 MiB. The lane's memory holds three of them only while its rank uses little.
-func parking(m machine) {
+// testParking switches between models of 100 MiB. The lane's memory holds three of them only while its rank uses little.
+func testParking(m machine) {
 	m.run(`sed -e 's/^job "ddim"/job "parking"/' -e 's/memory = 2048 + var.park_mib/memory = 420/' \
 	/usr/share/gangd/jobspecs/ddim/ddim.nomad.hcl | nomad job run -var park_mib=320 -var 'args=["-model-mib", "100"]' -`)
 	defer m.run("nomad job stop -purge -detach parking")
@@ -96,7 +96,7 @@ params = {
 steps = 4, step_ms = 1000, frames = 1, clips = 1, width = 64, height = 64
 %s
 }`, model, fault)), client.Succeeded)
-		m.wantUndisturbed(g)
+		m.requireUndisturbed(g)
 		if lane != "" && g.Members[0].Lane != lane {
 			m.Fatalf("model %s ran in lane %s instead of %s", model, g.Members[0].Lane, lane)
 		}

@@ -57,7 +57,7 @@ func (m machine) connect() {
 	m.must(err)
 	roots := x509.NewCertPool()
 	roots.AddCert(ca)
-	laterInVM := func() time.Time { return ca.NotBefore.Add(24 * time.Hour) } // its clock drifts from the host's
+	laterInVM := func() time.Time { return ca.NotBefore.Add(24 * time.Hour) } // the VM's clock drifts from the host's
 	m.api.Client, err = client.New(client.Config{
 		Address:      m.read("api"),
 		Token:        m.run("cat " + secretsDir + "/operator.token"),
@@ -216,8 +216,8 @@ func (m machine) awaitSuccess(script string) (out string) {
 	return out
 }
 
-// within fails the test if do takes longer than limit by the VM's clock.
-func (m machine) within(limit time.Duration, what string, do func()) {
+// requireWithin fails the test if do takes longer than limit by the VM's clock.
+func (m machine) requireWithin(limit time.Duration, what string, do func()) {
 	m.Helper()
 	uptime := func() time.Duration { return m.seconds(m.run("read -r up _ </proc/uptime; echo $up")) }
 	began := uptime()

@@ -8,12 +8,12 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 )
 
-func nfsOutage(m machine) {
+func testNFSOutage(m machine) {
 	const (
 		saving  = `checkpoint { every = "3s" }`
 		storeUp = `curl -fsS -H "Authorization: Bearer $(<$GANGD_TOKEN_FILE)" $GANGD_ADDR/metrics | grep -x 'gangd_blob_store_up `
-		// promptly is the time limit of a command. It allows for the start of the CLI on an emulated CPU.
-		promptly = 15 * time.Second
+		// commandLimit is the time limit of a command. It allows for the start of the CLI on an emulated CPU.
+		commandLimit = 15 * time.Second
 	)
 	cancelled := m.startCounter("cancelled", "jobspec", saving)
 	survivor := m.startCounter("survivor", "jobspec", saving)
@@ -24,15 +24,15 @@ func nfsOutage(m machine) {
 	m.run("systemctl stop nfs-server")
 	m.Cleanup(func() { m.run("systemctl start nfs-server") })
 	checkCommands := func() {
-		m.within(promptly, "doctor", func() { m.wantText("doctor", m.run("! gangd doctor"), "blob", "/mnt/shared/gangd") })
-		m.within(promptly, "logs", func() { m.wantText("logs", m.run("! gangd logs "+survivor), "blob store") })
-		m.within(promptly, "status", func() { m.wantText("status", m.run("gangd status; gangd status "+survivor), survivor, "running") })
-		m.within(promptly, "the metric", func() { m.awaitSuccess(storeUp + "0'") })
+		m.requireWithin(commandLimit, "doctor", func() { m.requireText("doctor", m.run("! gangd doctor"), "blob", "/mnt/shared/gangd") })
+		m.requireWithin(commandLimit, "logs", func() { m.requireText("logs", m.run("! gangd logs "+survivor), "blob store") })
+		m.requireWithin(commandLimit, "status", func() { m.requireText("status", m.run("gangd status; gangd status "+survivor), survivor, "running") })
+		m.requireWithin(commandLimit, "the metric", func() { m.awaitSuccess(storeUp + "0'") })
 	}
 	checkCommands()
 
 	lane := m.awaitState(cancelled, client.Running).Lanes[0].Lane // earlier subtests leave idle lanes
-	m.within(30*time.Second, "the cancel", func() {
+	m.requireWithin(30*time.Second, "the cancel", func() {
 		m.run("gangd cancel " + cancelled)
 		m.awaitState(cancelled, client.Cancelled)
 		m.awaitNode("has freed the GPU", func(n client.NodeStatus) bool {
@@ -40,11 +40,11 @@ func nfsOutage(m machine) {
 		})
 	})
 
-	m.within(30*time.Second, "stopping the agent", func() { m.run("systemctl stop gangd") })
+	m.requireWithin(30*time.Second, "stopping the agent", func() { m.run("systemctl stop gangd") })
 	if result := m.run("systemctl show --property Result --value gangd"); result != "success" {
-		m.Errorf("the agent ended with the result %q", result)
+		m.Errorf("the agent ended with the result %q, want success", result)
 	}
-	m.within(time.Minute, "starting the agent", func() {
+	m.requireWithin(time.Minute, "starting the agent", func() {
 		m.run("systemctl start gangd")
 		m.awaitState(survivor, client.Running)
 	})
@@ -54,15 +54,15 @@ func nfsOutage(m machine) {
 	m.awaitSuccess(storeUp + "1'")
 	before := m.awaitState(survivor, client.Running).LatestCheckpoint().Step
 	m.awaitGang(survivor, "saves again", func(g client.Gang) bool { return g.LatestCheckpoint().Step > before })
-	m.wantUndisturbed(m.finishCounter(survivor))
+	m.requireUndisturbed(m.finishCounter(survivor))
 	m.awaitLog(cancelled, "attempt 1 saved")
 	if q, err := call(m.api.Quarantine); err != nil || len(q.GPUs) > 0 {
-		m.Errorf("quarantine: %+v, %v", q, err)
+		m.Errorf("Quarantine = %+v, %v; want no GPU", q, err)
 	}
 }
 
-// writersWithoutAgent pauses two gangs on NFS. Only the one that holds a lock there is restarted.
-func writersWithoutAgent(m machine) {
+// testWritersWithoutAgent pauses two gangs on NFS. Only the one that holds a lock there is restarted.
+func testWritersWithoutAgent(m machine) {
 	const attributes = "checkpoint { every = \"1h\" }\nlost_after = \"15s\"\ninfra_retries = 0"
 	m.registerOnNFS()
 	paused := m.startCounter("paused", "on-nfs", attributes)
@@ -80,7 +80,7 @@ exec sleep 4321`, attributes)
 	m.run("systemctl start gangd")
 
 	m.awaitLog(locking, "attempt 2 has the lock")
-	m.wantUndisturbed(m.finishCounter(paused))
+	m.requireUndisturbed(m.finishCounter(paused))
 }
 
 const printServerCopy = `echo "the server has $(cat /srv/export/late)"`
@@ -106,12 +106,12 @@ time.sleep(4321)'`, "checkpoint { every = \"1h\" }\nlost_after = \"15s\"")
 	return id
 }
 
-// cancelWithoutServer cancels a gang that has a write in the page cache, while the file server is stopped.
-func cancelWithoutServer(m machine) {
+// testCancelWithoutServer cancels a gang that has a write in the page cache, while the file server is stopped.
+func testCancelWithoutServer(m machine) {
 	id := m.startMappedWriter("jobspec")
 	m.Cleanup(func() { m.run("systemctl start nfs-server") })
 	m.run("systemctl stop nfs-server; touch /run/write; sleep 2")
-	m.within(30*time.Second, "the cancel", func() {
+	m.requireWithin(30*time.Second, "the cancel", func() {
 		m.run("gangd cancel " + id)
 		m.awaitState(id, client.Cancelled)
 	})
@@ -139,25 +139,26 @@ func (m machine) cutOff() (reconnect func()) {
 	return func() { m.run("ip rule del " + linkRule) }
 }
 
-// lostNodeByDefault checks that the next attempt is placed although the node has not flushed.
-func lostNodeByDefault(m machine) {
+// testLostNodeByDefault checks that the next attempt is placed although the node has not flushed.
+func testLostNodeByDefault(m machine) {
 	m.registerOnNFS()
 	id := m.startMappedWriter("on-nfs")
 	reconnect := m.cutOff()
 	m.awaitState(id, client.Queued)
 	reconnect()
 	m.awaitGang(id, "is placed again", func(g client.Gang) bool { return g.Attempt > 1 })
-	m.wantText("the file on the server", m.run("cat /srv/export/late"), "...")
+	m.requireText("the file on the server", m.run("cat /srv/export/late"), "...")
 
 	m.run("systemctl start nfs-server")
 	if warning := m.awaitState(id, client.Succeeded).OutputWarning; warning != "" {
-		m.Errorf("it has the warning %q", warning)
+		m.Errorf("the gang has the warning %q, want none", warning)
 	}
 	m.run("sync")
 }
 
-// lostWriterWait checks that a tier can make the next attempt see the late write. The leader returns before the file server.
-func lostWriterWait(m machine) {
+// testLostWriterWait checks that a tier can make the next attempt see the late write. The leader returns before the
+// file server.
+func testLostWriterWait(m machine) {
 	m.run(`sed -i '/^tier "production"/a lost_writer_wait = "1h"' /etc/gangd.d/policy.hcl; systemctl reload gangd`)
 	m.Cleanup(func() { m.run("sed -i /^lost_writer_wait/d /etc/gangd.d/policy.hcl; systemctl reload gangd") })
 	id := m.startMappedWriter("jobspec")
@@ -166,10 +167,10 @@ func lostWriterWait(m machine) {
 	m.awaitGang(id, "is held", held)
 	reconnect()
 	m.awaitSuccess("! pgrep -f '^python3 -uc'")
-	time.Sleep(25 * time.Second) // the node repeats its list of lanes
+	time.Sleep(25 * time.Second) // long enough for the node to send its list of lanes again
 	m.awaitGang(id, "is still held", held)
-	m.wantText("the file on the server", m.run("cat /srv/export/late"), "...")
-	m.wantText("doctor", m.run("! gangd doctor"), "gangd release -force "+id)
+	m.requireText("the file on the server", m.run("cat /srv/export/late"), "...")
+	m.requireText("doctor", m.run("! gangd doctor"), "gangd release -force "+id)
 	m.Log(m.run("gangd status " + id))
 
 	m.run("systemctl start nfs-server")

@@ -47,7 +47,7 @@ func (m machine) reboot(limit time.Duration) {
 	_, _ = m.try("systemctl reboot") // the connection may end first
 	m.await("the VM restarts", func() error {
 		if !strings.Contains(m.read("console")[seen:], "reboot: Restarting system") {
-			return errors.New("it is still shutting down")
+			return errors.New("the VM is still shutting down")
 		}
 		return nil
 	})
@@ -73,7 +73,7 @@ sed -e 's/^job "jobspec"/job "on-nfs"/' -e 's,checkpoint_layout = "merged",check
 	/usr/share/gangd/jobspecs/jobspec/jobspec.nomad.hcl | nomad job run -var cpu_per_gpu=100 -var memory_per_gpu=128 -`)
 }
 
-func reboot(m machine) {
+func testReboot(m machine) {
 	// No periodic save is due during the test, and any charged failure ends a gang.
 	const saving = "checkpoint { every = \"1h\" }\ninfra_retries = 0"
 	m.registerOnNFS()
@@ -91,7 +91,7 @@ func reboot(m machine) {
 	}
 	reached := make(map[string]int)
 	for _, id := range all {
-		m.wantUndisturbed(m.awaitState(id, client.Running))
+		m.requireUndisturbed(m.awaitState(id, client.Running))
 		reached[id] = m.lastNumber(m.awaitLog(id, "reached"), `reached (\d+)`)
 	}
 
@@ -99,7 +99,7 @@ func reboot(m machine) {
 	for _, id := range all {
 		m.awaitLog(id, "attempt 2 starts")
 		if g := m.awaitState(id, client.Running); g.Attempt != 2 || g.Failures != 0 || g.Attempts[0].Cause != "shutdown" {
-			m.Errorf("%s has spent %d retries in the attempts %+v", id, g.Failures, g.Attempts)
+			m.Errorf("%s has spent %d retries in the attempts %+v, want a restart after the shutdown without a retry", id, g.Failures, g.Attempts)
 		}
 	}
 	for _, id := range savers {
@@ -113,14 +113,14 @@ func reboot(m machine) {
 	}
 }
 
-// rebootWithoutAgent reboots while no agent can request a save, so the lane is stopped at the configured limit.
-func rebootWithoutAgent(m machine) {
+// testRebootWithoutAgent reboots while no agent can request a save, so the lane is stopped at the configured limit.
+func testRebootWithoutAgent(m machine) {
 	m.registerOnNFS()
 	id := m.startCounter("alone", "on-nfs", "checkpoint {}")
 	m.write("/run/systemd/system/gangd-shutdown.service.d/limit.conf", "[Service]\nEnvironment=GANGD_SHUTDOWN_TIMEOUT=10s")
 	m.run("systemctl daemon-reload; systemctl stop gangd")
 	m.reboot(time.Minute)
-	m.wantText("the journal", m.run("journalctl --boot -1 --unit gangd-shutdown"), id, "has not left in time")
+	m.requireText("the journal", m.run("journalctl --boot -1 --unit gangd-shutdown"), id, "has not left in time")
 	m.awaitLog(id, "attempt 2 starts")
 	m.Logf("attempts: %+v", m.finishCounter(id).Attempts)
 }

@@ -19,17 +19,17 @@ func (m machine) readmeFile(title string) string {
 	return string(match[1])
 }
 
-// readmeJob runs the README's script, and its Nomad job with one member, as a tenant's user.
-func readmeJob(m machine) {
+// testReadmeJob runs the README's script, and its Nomad job with one member, as a tenant's user.
+func testReadmeJob(m machine) {
 	m.Log("Linux", m.run("uname -r"))
 	m.write("/root/project/train.py", m.readmeFile("project/train.py")+`print("has an assigned user:", os.getuid() >= 2100000000)`)
 	out := m.run("cd project; rm -rf results; gangd run -gpus 8 -o results -- python3 train.py; cat results/model.pt")
-	m.wantText("the output", out, "training on GPUs 0,1,2,3,4,5,6,7", "has an assigned user: True", "weights")
+	m.requireText("the output", out, "training on GPUs 0,1,2,3,4,5,6,7", "has an assigned user: True", "weights")
 
 	m.write("/root/hello.nomad.hcl", strings.Replace(m.readmeFile("hello.nomad.hcl"), "count = 2", "count = 1", 1))
 	words := strings.Fields(m.run("gangd submit -detach hello.nomad.hcl"))
-	id := words[len(words)-1] // after any notes
-	m.wantUndisturbed(m.awaitState(id, client.Succeeded))
+	id := words[len(words)-1] // the ID follows any notes
+	m.requireUndisturbed(m.awaitState(id, client.Succeeded))
 	m.awaitSuccess("gangd logs " + id + " | grep 'member 0 on vm'")
 }
 
@@ -44,8 +44,8 @@ until [ -e /run/finish-links ]; do sleep 1; done
 echo kept >"$GANGD_OUTPUT_DIR/result"
 exit 3`
 
-// symbolicLinks restarts Nomad while a tenant's links point to root's files.
-func symbolicLinks(m machine) {
+// testSymbolicLinks restarts Nomad while a tenant's links point to root's files.
+func testSymbolicLinks(m machine) {
 	const describe = "stat -c '%n %U %a' /etc/target /etc/target/file"
 	m.run("rm -f /run/{make,finish}-links; install -d -m 755 /etc/target; install -m 600 /dev/null /etc/target/file")
 	defer m.run("rm -r /etc/target")

@@ -6,8 +6,8 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 )
 
-// upgrade starts a new cluster from the previous release, and follows docs/operate/upgrade.md.
-func upgrade(m machine) {
+// testUpgrade starts a new cluster from the previous release, and follows docs/operate/upgrade.md.
+func testUpgrade(m machine) {
 	installed := m.run("cat /root/installed")
 	m.install(*releaseDeb, "Verify")
 	m.awaitNode("is ready", func(n client.NodeStatus) bool { return n.State == "ready" })
@@ -43,5 +43,5 @@ func upgradeBusyHost(m machine) {
 	if now := m.run("echo " + rankPID(id)); now != rank || rank == "" {
 		m.Errorf("the rank was process %q, and is now %q", rank, now)
 	}
-	m.wantUndisturbed(m.finishCounter(id))
+	m.requireUndisturbed(m.finishCounter(id))
 }

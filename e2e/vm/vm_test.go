@@ -26,7 +26,7 @@ var (
 // TestVM installs a cluster of one host. Each subtest can run alone, and leaves the cluster healthy and idle.
 func TestVM(t *testing.T) {
 	if *imageDir == "" {
-		t.Skip("it takes minutes: run make test-vm")
+		t.Skip("takes minutes: run make test-vm")
 	}
 	dir := *keepDir
 	if dir == "" {
@@ -44,20 +44,20 @@ func TestVM(t *testing.T) {
 		name string
 		test func(machine)
 	}{
-		{"limits", limits},
-		{"parking", parking},
-		{"image", image},
-		{"job of the README", readmeJob},
-		{"symbolic links", symbolicLinks},
-		{"full disk", fullDisk},
-		{"NFS outage", nfsOutage},
-		{"writers without an agent", writersWithoutAgent},
-		{"lost node", lostNodeByDefault},
-		{"lost writer", lostWriterWait},
-		{"cancel without the file server", cancelWithoutServer},
-		{"reboot", reboot},
-		{"reboot without an agent", rebootWithoutAgent},
-		{"upgrade", upgrade},
+		{"limits", testLimits},
+		{"parking", testParking},
+		{"image", testImage},
+		{"job of the README", testReadmeJob},
+		{"symbolic links", testSymbolicLinks},
+		{"full disk", testFullDisk},
+		{"NFS outage", testNFSOutage},
+		{"writers without an agent", testWritersWithoutAgent},
+		{"lost node", testLostNodeByDefault},
+		{"lost writer", testLostWriterWait},
+		{"cancel without the file server", testCancelWithoutServer},
+		{"reboot", testReboot},
+		{"reboot without an agent", testRebootWithoutAgent},
+		{"upgrade", testUpgrade},
 	} {
 		m.subtest(s.name, func(m machine) {
 			m.awaitHealthy()
@@ -92,7 +92,7 @@ func (m machine) logJournalOnFailure() {
 	}
 }
 
-func (m machine) wantText(what, text string, parts ...string) {
+func (m machine) requireText(what, text string, parts ...string) {
 	m.Helper()
 	for _, part := range parts {
 		if !strings.Contains(text, part) {
@@ -108,11 +108,11 @@ func call[T any](request func(context.Context) (T, error)) (T, error) {
 	return request(ctx)
 }
 
-func (m machine) awaitNode(what string, is func(client.NodeStatus) bool) (n client.NodeStatus) {
+func (m machine) awaitNode(what string, match func(client.NodeStatus) bool) (n client.NodeStatus) {
 	m.Helper()
 	m.await("the node "+what, func() error {
 		cluster, err := call(func(ctx context.Context) (client.Cluster, error) { return m.api.Cluster(ctx) })
-		if i := slices.IndexFunc(cluster.Nodes, is); i >= 0 {
+		if i := slices.IndexFunc(cluster.Nodes, match); i >= 0 {
 			n = cluster.Nodes[i]
 			return nil
 		}
@@ -169,14 +169,14 @@ func (m machine) finishCounter(id string) client.Gang {
 }
 
 // awaitGang waits until the gang meets a condition, and fails the test if it ends first.
-func (m machine) awaitGang(id, what string, is func(client.Gang) bool) (g client.Gang) {
+func (m machine) awaitGang(id, what string, match func(client.Gang) bool) (g client.Gang) {
 	m.Helper()
 	m.await(id+" "+what, func() (err error) {
 		g, err = call(func(ctx context.Context) (client.Gang, error) { return m.api.Gang(ctx, id) })
-		if err != nil || is(g) {
+		if err != nil || match(g) {
 			return err
 		}
-		err = fmt.Errorf("it is %s in attempt %d (%s%s), after %+v", g.State, g.Attempt, g.Why, g.Reason, g.Attempts)
+		err = fmt.Errorf("the gang is %s in attempt %d (%s%s), after %+v", g.State, g.Attempt, g.Why, g.Reason, g.Attempts)
 		if g.State.Terminal() {
 			m.Fatalf("waiting until %s %s: %v\n%s", id, what, err, m.run("gangd logs "+id+" || true"))
 		}
@@ -208,10 +208,10 @@ func (m machine) awaitLog(id, text string) (log string) {
 	return log
 }
 
-// wantUndisturbed requires that a gang is in its first attempt, or ended in it.
-func (m machine) wantUndisturbed(g client.Gang) {
+// requireUndisturbed requires that a gang is in its first attempt, or ended in it.
+func (m machine) requireUndisturbed(g client.Gang) {
 	m.Helper()
 	if g.Attempt != 1 {
-		m.Errorf("%s is in attempt %d: %+v", g.ID, g.Attempt, g.Attempts)
+		m.Errorf("%s is in attempt %d, want 1: %+v", g.ID, g.Attempt, g.Attempts)
 	}
 }
