@@ -50,7 +50,7 @@ func faultSchedule(minutes int, random *rand.Rand) (schedule []faultKind) {
 
 // faultFacts records what the test has done to the cluster so far.
 type faultFacts struct {
-	// testDeadNode is a node's name, from its power cut until it has returned and Nomad has ended its old allocations.
+	// deadNode names the node whose power was cut, until it has returned and Nomad has ended its old allocations.
 	deadNode string
 	// hangs counts the hung mount faults in progress.
 	hangs        int

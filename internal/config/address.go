@@ -23,8 +23,8 @@ func invalidLevelName(s string) string {
 	return fmt.Sprintf("Invalid name %q: use a letter a-z followed by up to 39 of a-z, 0-9, '_' and '-'.", s)
 }
 
-// label decodes a name with the syntax of a gang's template or model.
-var label = decode.Where(decode.Text, gang.IsLabel,
+// labelText decodes a name with the syntax of a gang's template or model.
+var labelText = decode.Where(decode.Text, gang.IsLabel,
 	fmt.Sprintf("is %%q, but must have up to %d letters, digits, '.', '_', '-' and '/'", gang.MaxLabelLen))
 
 // optional wraps a setter so that an empty string keeps the default.
@@ -45,8 +45,9 @@ var hostPort = decode.Where(decode.Text, func(s string) bool {
 	return err == nil && !strings.ContainsAny(host, "/ ")
 }, `is %q, but must be HOST:PORT, such as "127.0.0.1:4750"`)
 
-// unspecified reports whether an address covers all interfaces, so that peers cannot connect to it.
-func unspecified(address string) bool {
+// coversAllInterfaces reports whether an address has no host, or a host such as 0.0.0.0. Peers cannot connect to such
+// an address.
+func coversAllInterfaces(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
 		return false
@@ -82,7 +83,8 @@ var keyPrefix = decode.Then(decode.Text, func(s string) (string, error) {
 	return trimmed, nil
 })
 
-var levels = decode.Check(decode.Texts, func(list []string) error {
+// levelNames decodes the names of the topology levels above the node.
+var levelNames = decode.Check(decode.Texts, func(list []string) error {
 	if len(list) == 0 || len(list) > maxLevels {
 		return fmt.Errorf("has %d entries, but must have 1 to %d", len(list), maxLevels)
 	}

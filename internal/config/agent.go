@@ -96,7 +96,7 @@ type Nomad struct{ Address, Token, Namespace, NodePool string }
 // Blob configures the blob store. URL has the syntax of gocloud.dev/blob.
 type Blob struct {
 	URL string
-	// OutageTimeout is how long a result waits on its node for the store; 0 means the default.
+	// OutageTimeout is how long a result waits on its node while the store is unavailable. Zero means the default.
 	OutageTimeout time.Duration
 }
 
@@ -124,14 +124,16 @@ type Limits struct {
 
 // Retention holds the ages at which the data of ended gangs is deleted. Zero means that the data is kept forever.
 type Retention struct {
-	// Runs applies to a gang with all its data.
+	// Runs is the age at which a gang is deleted with all its data.
 	Runs time.Duration
-	// Gangs applies to the records of gangs that left no files or, if GangsSet, to all records.
+	// Gangs is the age at which the record of a gang that left no files is deleted. GangsSet is true if the operator
+	// has set the attribute, and Gangs then applies to all records.
 	Gangs    time.Duration
 	GangsSet bool
 	// Artifacts extends Gangs to all records, and to the gangs' files.
 	Artifacts bool
-	// Logs applies to the logs of videos or, if LogsSet, to all logs.
+	// Logs is the age at which the logs of videos are deleted. LogsSet is true if the operator has set the attribute,
+	// and Logs then applies to all logs.
 	Logs    time.Duration
 	LogsSet bool
 }
@@ -188,7 +190,7 @@ func loadAgent(paths []string, merge func([]*hcl.File) hcl.Body) (*Agent, error)
 		return nil, newParseError(diags, sources)
 	}
 	r := newAgentReader()
-	r.file(merge(parsed))
+	r.readTopLevel(merge(parsed))
 	if err := newParseError(r.diags, sources); err != nil {
 		return nil, err
 	}

@@ -16,7 +16,7 @@ import (
 
 // The example file shows every default, so it yields the same configuration as an empty file, except for settings
 // without a default.
-func TestExampleShowsTheDefaults(t *testing.T) {
+func TestLoadAgent_ExampleShowsTheDefaults(t *testing.T) {
 	got, err := LoadAgent("testdata/agent.hcl")
 	if err != nil {
 		t.Fatal(err)
@@ -34,10 +34,10 @@ func TestExampleShowsTheDefaults(t *testing.T) {
 	}
 }
 
-func TestTokensComeFromTheEnvironment(t *testing.T) {
+func TestLoadAgent_TakesMissingTokensFromTheEnvironment(t *testing.T) {
 	t.Setenv("CONSUL_HTTP_TOKEN", "consul-env")
 	t.Setenv("NOMAD_TOKEN", "nomad-env")
-	dir := files(t, map[string]string{"a.hcl": `
+	dir := writeFiles(t, map[string]string{"a.hcl": `
 		blob { url = "mem://" }
 		consul { token = "consul-file" }
 		nomad { token = "" }`})
@@ -46,12 +46,12 @@ func TestTokensComeFromTheEnvironment(t *testing.T) {
 		t.Fatal(err)
 	}
 	if a.Consul.Token != "consul-file" || a.Nomad.Token != "nomad-env" {
-		t.Errorf("tokens %q and %q", a.Consul.Token, a.Nomad.Token)
+		t.Errorf("the tokens are %q and %q, want consul-file and nomad-env", a.Consul.Token, a.Nomad.Token)
 	}
 }
 
 func TestLoadAgent_MergesADirectory(t *testing.T) {
-	dir := files(t, map[string]string{
+	dir := writeFiles(t, map[string]string{
 		"10-base.hcl": "name = \"one\"\nblob {\n url = \"file:///b\"\n}\ntier \"production\" {\n priority = 500\n}\n",
 		"20-site.hcl": "consul {\n address = \"consul.example:8500/\"\n prefix = \"/site/gangd/\"\n}\n" +
 			"tier \"batch\" {\n priority = 100\n}\nlink {\n address = \"[::]:4751\"\n advertise = \"10.0.0.1:4751\"\n}\n",
@@ -73,18 +73,18 @@ func TestLoadAgent_MergesADirectory(t *testing.T) {
 		t.Errorf("tiers %q, want %q", tiers, want)
 	}
 	if a.Start.ReadyTimeout != time.Minute {
-		t.Errorf("ready_timeout %s", a.Start.ReadyTimeout)
+		t.Errorf("ready_timeout is %s, want the default of 1m", a.Start.ReadyTimeout)
 	}
 }
 
 func TestLoadAgent_RejectsConflictingFiles(t *testing.T) {
-	dir := files(t, map[string]string{
+	dir := writeFiles(t, map[string]string{
 		"a.hcl": "name = \"one\"\nblob {\n url = \"file:///b\"\n}\n",
 		"b.hcl": "name = \"two\"\nblob {\n url = \"file:///c\"\n}\n",
 	})
 	_, err := LoadAgent(dir)
 	if err == nil {
-		t.Fatal("no error")
+		t.Fatal("LoadAgent accepted the conflicting files")
 	}
 	for _, part := range []string{"b.hcl:1: Duplicate argument", "b.hcl:2: Duplicate blob block", filepath.Join(dir, "a.hcl") + ":2"} {
 		if !strings.Contains(err.Error(), part) {
@@ -96,12 +96,13 @@ func TestLoadAgent_RejectsConflictingFiles(t *testing.T) {
 func TestLoadAgent_RejectsMissingFiles(t *testing.T) {
 	for _, paths := range [][]string{nil, {filepath.Join(t.TempDir(), "none.hcl")}, {t.TempDir()}} {
 		if _, err := LoadAgent(paths...); !isParseError(err) {
-			t.Errorf("%v: got %v, want an UnreadableError", paths, err)
+			t.Errorf("%v: got %v, want a ParseError", paths, err)
 		}
 	}
 }
 
-func files(t *testing.T, content map[string]string) string {
+// writeFiles writes files, keyed by name, to a new temporary directory, and returns the directory.
+func writeFiles(t *testing.T, content map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
 	for name, text := range content {
@@ -135,12 +136,12 @@ func FuzzLoadAgent(f *testing.F) {
 		a, err := LoadAgent(file)
 		if err != nil {
 			if !isParseError(err) || err.Error() == "" {
-				t.Fatalf("not an UnreadableError that can be shown: %v", err)
+				t.Fatalf("got %v, want a ParseError with a message", err)
 			}
 			return
 		}
 		if a.Name == "" || a.HTTP.Advertise == "" || a.Link.Advertise == "" || a.Start.ReadyTimeout <= 0 || a.Limits.Queue < 1 {
-			t.Errorf("an agent without what it needs: %+v", a)
+			t.Errorf("the loaded configuration lacks a required setting: %+v", a)
 		}
 		if a.Videos != nil {
 			checkOffered(t, &a.Videos.Catalog)
@@ -148,7 +149,7 @@ func FuzzLoadAgent(f *testing.F) {
 		e := scheduler.New(a.Rules)
 		node := cluster.Spec{ID: "n", Domains: make([]string, len(a.Rules.Levels)), Schedulable: true, GPUs: []cluster.GPU{{UUID: "u", Model: "m", Healthy: true}}}
 		if _, err := e.Apply(scheduler.NodeSet{Node: node}, time.Unix(1_800_000_000, 0)); err != nil {
-			t.Errorf("its engine takes no node: %v", err)
+			t.Errorf("an engine with the loaded rules rejects a node: %v", err)
 		}
 	})
 }

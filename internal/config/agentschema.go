@@ -28,12 +28,13 @@ func newAgentReader() *agentReader {
 	return r
 }
 
-func (r *agentReader) file(body hcl.Body) {
+// readTopLevel reads the top-level attributes and blocks of a configuration, and then runs the checks that need all of them.
+func (r *agentReader) readTopLevel(body hcl.Body) {
 	a := r.agent
 	pools := newPoolsReader(&r.rulesReader, &a.Capacity, &a.Topology.Levels, maxAgentPoolNodes)
 	r.read(body,
 		[]attribute{
-			{name: "name", set: nameOf(&a.Name), def: "the host name",
+			{name: "name", set: nonEmptyText(&a.Name), def: "the host name",
 				doc: "The agent's name in logs and in the leader's record. It must be unique among the agents."},
 			{name: "log_level", set: oneOf(&a.LogLevel, "trace", "debug", "info", "warn", "error"), def: `"info"`,
 				doc: "The least severe level that is logged. Logs go to standard error."},
@@ -64,7 +65,7 @@ func (r *agentReader) file(body hcl.Body) {
 			{kind: "audit",
 				doc: "Writes the audit log, one JSON line for each change and each denied request, to a file instead of the agent's log.",
 				read: r.attributesOnly(
-					attribute{name: "path", required: true, set: nameOf(&a.Audit.Path),
+					attribute{name: "path", required: true, set: nonEmptyText(&a.Audit.Path),
 						doc: "The file to write. It is rotated at 64 MiB, and at most 9 files are kept."},
 				)},
 		})...)
@@ -111,8 +112,8 @@ func (r *agentReader) connectionBlocks() []blockSchema {
 					doc: "The URL of Nomad's HTTP API, or `HOST:PORT`."},
 				attribute{name: "token", set: optional(text(&a.Nomad.Token)), def: "`NOMAD_TOKEN`",
 					doc: "The Nomad [ACL token](../operate/install.md#consul-and-nomad-acls)."},
-				attribute{name: "namespace", set: nameOf(&a.Nomad.Namespace), def: `"default"`, doc: "The namespace of templates and lanes."},
-				attribute{name: "node_pool", set: nameOf(&a.Nomad.NodePool), def: `"default"`,
+				attribute{name: "namespace", set: nonEmptyText(&a.Nomad.Namespace), def: `"default"`, doc: "The namespace of templates and lanes."},
+				attribute{name: "node_pool", set: nonEmptyText(&a.Nomad.NodePool), def: `"default"`,
 					doc: "The node pool in which lanes run; `all` uses every node. Templates need no `node_pool`, and one that names another " +
 						"pool is invalid. Give each gangd installation a pool of its own."},
 			)},
@@ -158,17 +159,17 @@ func (r *agentReader) resourceBlocks() []blockSchema {
 		{kind: "limits",
 			doc: "Bounds the load that the cluster accepts.",
 			read: r.attributesOnly(
-				attribute{name: "queue", set: numberBetween(&a.Limits.Queue, 1, 1_000_000), def: "100000",
+				attribute{name: "queue", set: intBetween(&a.Limits.Queue, 1, 1_000_000), def: "100000",
 					doc: "The maximum number of gangs that are unfinished, or ended but cannot be archived yet. " +
 						"One organization may fill 90% of what the others leave, and one tenant 90% of " +
 						"what is left for it."},
 				attribute{name: "uploads_per_day", set: size(&a.Limits.UploadsPerDayMiB), def: `"4GiB"`,
 					doc: "The total size of the files that one tenant may upload per UTC day. A tenant can also upload at most 10,000 files a " +
 						"day."},
-				attribute{name: "lanes_opening", set: numberBetween(&a.Limits.LanesOpening, 1, 65_536), def: "32",
+				attribute{name: "lanes_opening", set: intBetween(&a.Limits.LanesOpening, 1, 65_536), def: "32",
 					doc: "The maximum number of lanes that Nomad has yet to place. Further lanes wait in tier order, and that wait does not " +
 						"count against `ready_timeout`."},
-				attribute{name: "submissions_in_flight", set: numberBetween(&a.Limits.SubmissionsInFlight, 1, 65_536), def: "1024",
+				attribute{name: "submissions_in_flight", set: intBetween(&a.Limits.SubmissionsInFlight, 1, 65_536), def: "1024",
 					doc: "The maximum number of requests that may wait for the leader. Further requests, and those that have waited 2 seconds, " +
 						"get status 429."},
 			)},
@@ -190,14 +191,14 @@ func (r *agentReader) accessBlocks() []blockSchema {
 			doc: "Enables [TLS](../operate/install.md#create-the-credentials) for both HTTP and the link. All files are in PEM format. A replaced " +
 				"certificate or key takes effect without a reload.",
 			read: r.attributesOnly(
-				attribute{name: "cert_file", required: true, set: nameOf(&a.TLS.CertFile),
+				attribute{name: "cert_file", required: true, set: nonEmptyText(&a.TLS.CertFile),
 					doc: "The agent's certificate. It must be valid for server and client use, and for the hosts of the `advertise` addresses or " +
 						"for `server_name`."},
-				attribute{name: "key_file", required: true, set: nameOf(&a.TLS.KeyFile), doc: "The private key of the certificate."},
-				attribute{name: "ca_file", set: nameOf(&a.TLS.CAFile), def: "the system's roots", doc: "The CA that verifies other agents."},
-				attribute{name: "server_name", set: nameOf(&a.TLS.ServerName), def: "the host of their `advertise` address",
+				attribute{name: "key_file", required: true, set: nonEmptyText(&a.TLS.KeyFile), doc: "The private key of the certificate."},
+				attribute{name: "ca_file", set: nonEmptyText(&a.TLS.CAFile), def: "the system's roots", doc: "The CA that verifies other agents."},
+				attribute{name: "server_name", set: nonEmptyText(&a.TLS.ServerName), def: "the host of their `advertise` address",
 					doc: "The name to expect in other agents' certificates."},
-				attribute{name: "node_ca_file", set: nameOf(&a.TLS.NodeCAFile),
+				attribute{name: "node_ca_file", set: nonEmptyText(&a.TLS.NodeCAFile),
 					doc: "The CA of the nodes' client certificates. If it is set, the link requires mutual TLS."},
 			)},
 	}
@@ -207,7 +208,7 @@ func (r *agentReader) healthCheck(b *hcl.Block) {
 	check := &r.agent.HealthCheck
 	check.Interval = time.Hour
 	r.read(b.Body, []attribute{
-		{name: "template", required: true, set: nameOf(&check.Template),
+		{name: "template", required: true, set: nonEmptyText(&check.Template),
 			doc: "The ID of a parameterized Nomad batch job with one task and an ordinary driver. The leader runs a copy with the GPU " +
 				"reserved and its UUID in `GANGD_GPU_UUID`. Exit code 0 ends the quarantine. Any other but 126 and 127 confirms it."},
 		{name: "interval", set: timeout(&check.Interval), def: `"1h"`,
@@ -216,19 +217,20 @@ func (r *agentReader) healthCheck(b *hcl.Block) {
 }
 
 // listener returns the read function for a block with a listen address and an advertise address. The latter is
-// required if the listen address covers all interfaces.
-func (r *agentReader) listener(address, advertise *string, problem string, more ...attribute) func(*hcl.Block) {
+// required if the listen address covers all interfaces. missingAdvertiseFormat is the error message for that case,
+// with one verb for the listen address.
+func (r *agentReader) listener(address, advertise *string, missingAdvertiseFormat string, extraAttributes ...attribute) func(*hcl.Block) {
 	return func(b *hcl.Block) {
 		found := r.read(b.Body, append([]attribute{
 			{name: "address", set: decode.Into(address, hostPort), def: strconv.Quote(*address), doc: "The `HOST:PORT` to listen on."},
 			{name: "advertise", set: optional(decode.Into(advertise, hostPort)), def: "`address`",
 				doc: "The `HOST:PORT` that this listener's peers are told to connect to: other agents for `http`, and nodes for `link`. It " +
 					"is required if `address` covers all interfaces, as `0.0.0.0` does."},
-		}, more...))
-		if found.invalid["address"] || found.invalid["advertise"] || *advertise != "" || !unspecified(*address) {
+		}, extraAttributes...))
+		if found.invalid["address"] || found.invalid["advertise"] || *advertise != "" || !coversAllInterfaces(*address) {
 			return
 		}
-		r.diags = append(r.diags, newDiagnostic("advertise", found.at["address"], "Missing advertise", fmt.Sprintf(problem, *address)))
+		r.diags = append(r.diags, newDiagnostic("advertise", found.at["address"], "Missing advertise", fmt.Sprintf(missingAdvertiseFormat, *address)))
 	}
 }
 

@@ -23,7 +23,7 @@ func (r *agentReader) auth(b *hcl.Block) {
 	auth := &r.agent.Auth
 	diagsBefore := len(r.diags)
 	r.read(b.Body, []attribute{
-		{name: "operator_token_file", set: nameOf(&auth.OperatorTokenFile),
+		{name: "operator_token_file", set: nonEmptyText(&auth.OperatorTokenFile),
 			doc: "A file that holds the first operator token. It must be the same on every agent, have mode 0600, and belong to the " +
 				"agent's user. A replaced file takes effect without a reload. It is required unless `disabled` is true."},
 		{name: "node_tokens", set: boolean(&auth.NodeTokens), def: "true",
@@ -43,7 +43,8 @@ func (r *agentReader) auth(b *hcl.Block) {
 	}
 }
 
-// requireAuth refuses a network address without authentication, unless that is disabled explicitly.
+// requireAuth reports an error if the agent has a non-loopback address and no authentication, unless the operator has
+// explicitly disabled authentication.
 func (r *agentReader) requireAuth(body hcl.Body) {
 	a := r.agent
 	setting, address := a.NetworkAddress()
@@ -72,7 +73,8 @@ func (a *Agent) NetworkAddress() (setting, address string) {
 	return "", ""
 }
 
-// isLoopback trusts no host name but localhost, because DNS can change after the check.
+// isLoopback reports whether a HOST:PORT address is on the loopback interface. The only host name that it accepts is
+// localhost, because DNS can change after the check.
 func isLoopback(address string) bool {
 	host, _, _ := net.SplitHostPort(address) // an invalid address has no host
 	ip, err := netip.ParseAddr(host)

@@ -24,10 +24,11 @@ type attribute struct {
 	def, doc string
 }
 
-// appendRows appends rows of the table of gang attributes. It omits blocks.
-func appendRows(list []attribute, rows ...attrs.Attribute) []attribute {
-	list = slices.Grow(list, len(rows))
-	for _, a := range rows {
+// appendGangAttributes converts entries of package attrs, which declares the attributes of a gang, and appends them
+// to list. It skips the entries that are blocks.
+func appendGangAttributes(list []attribute, gangAttributes ...attrs.Attribute) []attribute {
+	list = slices.Grow(list, len(gangAttributes))
+	for _, a := range gangAttributes {
 		if a.Block == nil {
 			list = append(list, attribute{name: a.Name, required: a.Required, set: a.Set, def: a.Default, doc: a.Doc})
 		}
@@ -53,7 +54,8 @@ type bodyReader struct {
 	diags hcl.Diagnostics
 	// observe, if set, is called with the schema of each body. A schema exists only while its body is being read.
 	observe func(hcl.Body, []attribute, []blockSchema)
-	// checkRemoved is set for the formats that the table of package removed covers.
+	// checkRemoved enables the errors for settings that package removed lists. It is set for agent configurations and
+	// scenarios, but not for gang files.
 	checkRemoved bool
 	// path holds the types of the blocks that enclose the body being read.
 	path []string
@@ -66,18 +68,18 @@ type attrRanges struct {
 }
 
 // add merges in the attributes of a nested body. If both bodies have an attribute of the same name, the outer one
-// takes precedence.
-func (p attrRanges) add(block string, inner attrRanges) {
+// takes precedence. Unless block is empty, each nested attribute is also recorded as BLOCK.NAME.
+func (r attrRanges) add(block string, inner attrRanges) {
 	for name, at := range inner.at {
 		if block != "" {
-			p.at[block+"."+name] = at
+			r.at[block+"."+name] = at
 		}
-		if _, known := p.at[name]; !known {
-			p.at[name] = at
+		if _, known := r.at[name]; !known {
+			r.at[name] = at
 		}
 	}
-	for name, faulty := range inner.invalid {
-		p.invalid[name] = p.invalid[name] || faulty
+	for name, invalid := range inner.invalid {
+		r.invalid[name] = r.invalid[name] || invalid
 	}
 }
 
@@ -91,10 +93,10 @@ func (r *bodyReader) read(body hcl.Body, attributes []attribute, blocks ...block
 	for _, a := range attributes {
 		schema.Attributes = append(schema.Attributes, hcl.AttributeSchema{Name: a.name, Required: a.required})
 	}
-	for _, n := range blocks {
-		header := hcl.BlockHeaderSchema{Type: n.kind}
-		if n.label != "" {
-			header.LabelNames = []string{n.label}
+	for _, block := range blocks {
+		header := hcl.BlockHeaderSchema{Type: block.kind}
+		if block.label != "" {
+			header.LabelNames = []string{block.label}
 		}
 		schema.Blocks = append(schema.Blocks, header)
 	}
@@ -102,7 +104,7 @@ func (r *bodyReader) read(body hcl.Body, attributes []attribute, blocks ...block
 	if len(diags) > 0 {
 		_, _, known := body.PartialContent(schema)
 		for _, unknown := range diags[len(known):] { // the extra diagnostics from Content are about unknown names
-			unknown.Detail += "\n" + expected(attributes, blocks)
+			unknown.Detail += "\n" + describeExpected(attributes, blocks)
 		}
 	}
 	r.diags = append(r.diags, diags...)
@@ -119,55 +121,56 @@ func (r *bodyReader) read(body hcl.Body, attributes []attribute, blocks ...block
 		found.at[a.name] = got.Expr.Range()
 		found.invalid[a.name] = !r.set(a, got)
 	}
-	for _, n := range blocks {
-		r.blocks(n, content.Blocks.OfType(n.kind))
+	for _, block := range blocks {
+		r.readBlocks(block, content.Blocks.OfType(block.kind))
 	}
 	return found
 }
 
-// expected lists the valid attributes and blocks of a body, for an error message.
-func expected(attributes []attribute, blocks []blockSchema) string {
+// describeExpected lists the valid attributes and blocks of a body, for an error message.
+func describeExpected(attributes []attribute, blocks []blockSchema) string {
 	var names []string
 	for _, a := range attributes {
 		if !a.refused {
 			names = append(names, a.name)
 		}
 	}
-	for _, n := range blocks {
+	for _, block := range blocks {
 		switch {
-		case n.refused:
-		case n.label != "":
-			names = append(names, fmt.Sprintf("%s %q { }", n.kind, strings.ToUpper(n.label)))
+		case block.refused:
+		case block.label != "":
+			names = append(names, fmt.Sprintf("%s %q { }", block.kind, strings.ToUpper(block.label)))
 		default:
-			names = append(names, n.kind+" { }")
+			names = append(names, block.kind+" { }")
 		}
 	}
 	return "Expected here: " + strings.Join(names, ", ") + "."
 }
 
 // set decodes and stores an attribute's value, and reports whether it was valid.
-func (r *bodyReader) set(a attribute, got *hcl.Attribute) bool {
-	value, diags := got.Expr.Value(nil)
+func (r *bodyReader) set(a attribute, parsed *hcl.Attribute) bool {
+	value, diags := parsed.Expr.Value(nil)
 	if diags.HasErrors() {
 		r.diags = append(r.diags, diags...)
 		return false
 	}
-	if err := a.set(native(value)); err != nil {
-		r.diags = append(r.diags, newDiagnostic(a.name, got.Expr.Range(), "Invalid "+a.name, fmt.Sprintf("%s %v.", a.name, err)))
+	if err := a.set(plainValue(value)); err != nil {
+		r.diags = append(r.diags, newDiagnostic(a.name, parsed.Expr.Range(), "Invalid "+a.name, fmt.Sprintf("%s %v.", a.name, err)))
 		return false
 	}
 	return true
 }
 
-func (r *bodyReader) blocks(n blockSchema, found hcl.Blocks) {
+// readBlocks reads all blocks of one kind, and reports a duplicate of a block that may occur only once.
+func (r *bodyReader) readBlocks(schema blockSchema, found hcl.Blocks) {
 	for i, block := range found {
-		if i > 0 && n.label == "" && !n.many {
-			r.diags = append(r.diags, newDiagnostic(n.kind, block.DefRange, "Duplicate "+n.kind+" block",
+		if i > 0 && schema.label == "" && !schema.many {
+			r.diags = append(r.diags, newDiagnostic(schema.kind, block.DefRange, "Duplicate "+schema.kind+" block",
 				fmt.Sprintf("Only one is allowed; the first is at %s:%d.", found[0].DefRange.Filename, found[0].DefRange.Start.Line)))
 			continue
 		}
-		r.path = append(r.path, n.kind)
-		n.read(block)
+		r.path = append(r.path, schema.kind)
+		schema.read(block)
 		r.path = r.path[:len(r.path)-1]
 	}
 }

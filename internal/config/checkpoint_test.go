@@ -12,7 +12,7 @@ func parseTrainingGang(body string) ([]gang.Spec, error) {
 	return ParseGangs("train.hcl", []byte("gang \"train\" {\ntemplate = \"t\"\ngpus = 1\n"+body+"\n}\n"))
 }
 
-func TestTimeoutAndRetentionAttributes(t *testing.T) {
+func TestParseGangs_ReadsTimeoutsAndRetention(t *testing.T) {
 	specs, err := parseTrainingGang(`start_timeout = "1h"
 		step_timeout = "30s"
 		finish_timeout = "2m"
@@ -33,7 +33,7 @@ func TestTimeoutAndRetentionAttributes(t *testing.T) {
 	}
 }
 
-func TestInvalidTimeoutAndRetentionAttributes(t *testing.T) {
+func TestParseGangs_RejectsInvalidTimeoutsAndRetention(t *testing.T) {
 	for field, body := range map[string]string{
 		"step_timeout":  `step_timeout = "0s"`,
 		"stall_timeout": `checkpoint { stall_timeout = "1s" }`,
@@ -41,7 +41,7 @@ func TestInvalidTimeoutAndRetentionAttributes(t *testing.T) {
 		"resume_from":   `checkpoint { resume_from = "../other" }`,
 	} {
 		if _, err := parseTrainingGang(body); err == nil || !strings.Contains(err.Error(), "Invalid "+field) {
-			t.Errorf("%s: %v", body, err)
+			t.Errorf("%s: got %v, want an error that names the invalid attribute", body, err)
 		}
 	}
 }

@@ -62,12 +62,13 @@ func isBlock(kind string, labels ...string) func(*hclsyntax.Block) bool {
 	return func(b *hclsyntax.Block) bool { return b.Type == kind && slices.Equal(b.Labels, labels) }
 }
 
-// override replaces attributes and labelled blocks, and merges objects and other blocks.
-func override(base, over *hclsyntax.Block) *hclsyntax.Block {
-	body := *over.Body
+// override returns base with the settings of overriding applied. Those replace the attributes and labeled blocks of
+// base, except that object values and unlabeled blocks are merged.
+func override(base, overriding *hclsyntax.Block) *hclsyntax.Block {
+	body := *overriding.Body
 	body.Attributes = maps.Clone(base.Body.Attributes)
 	body.Blocks = nil
-	for name, a := range over.Body.Attributes {
+	for name, a := range overriding.Body.Attributes {
 		object := objectOf(a)
 		before := objectOf(body.Attributes[name])
 		if object != nil && before != nil {
@@ -75,7 +76,7 @@ func override(base, over *hclsyntax.Block) *hclsyntax.Block {
 		}
 		body.Attributes[name] = a
 	}
-	added := slices.Clone(over.Body.Blocks)
+	added := slices.Clone(overriding.Body.Blocks)
 	for _, b := range base.Body.Blocks {
 		if i := slices.IndexFunc(added, isBlock(b.Type, b.Labels...)); i < 0 {
 			body.Blocks = append(body.Blocks, b)
@@ -84,12 +85,12 @@ func override(base, over *hclsyntax.Block) *hclsyntax.Block {
 		}
 	}
 	body.Blocks = append(body.Blocks, added...)
-	merged := *over
+	merged := *overriding
 	merged.Body = &body
 	return &merged
 }
 
-// objectOf returns nil unless the attribute exists and is an object.
+// objectOf returns the attribute's object expression. It returns nil if the attribute is nil or its value is not an object.
 func objectOf(a *hclsyntax.Attribute) *hclsyntax.ObjectConsExpr {
 	if a == nil {
 		return nil
@@ -98,8 +99,8 @@ func objectOf(a *hclsyntax.Attribute) *hclsyntax.ObjectConsExpr {
 	return object
 }
 
-// preferUserModels makes the user's first model the built-in default, and drops built-in aliases
-// that have the name of one of the user's models.
+// preferUserModels changes the built-in videos block: it makes the user's first model the default, and drops the
+// aliases that have the name of one of the user's models.
 func preferUserModels(builtIn *hclsyntax.Body, added []*hclsyntax.Block) {
 	var names []string
 	for _, videos := range added {
@@ -131,7 +132,12 @@ func resolvePaths(videos *hclsyntax.Body) {
 			continue
 		}
 		var path string
-		if value, diags := a.Expr.Value(nil); !diags.HasErrors() && nameOf(&path)(native(value)) == nil && !filepath.IsAbs(path) {
+		value, diags := a.Expr.Value(nil)
+		if diags.HasErrors() {
+			continue
+		}
+		err := nonEmptyText(&path)(plainValue(value))
+		if err == nil && !filepath.IsAbs(path) {
 			setString(a, filepath.Join(filepath.Dir(a.SrcRange.Filename), path))
 		}
 	}

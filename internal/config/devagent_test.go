@@ -11,9 +11,9 @@ import (
 
 // devFiles returns the paths of the built-in configuration, and of one file per text.
 func devFiles(t *testing.T, texts ...string) []string {
-	paths := []string{"../../terraform/dev/videos.hcl", files(t, map[string]string{"blob.hcl": `blob { url = "file:///blobs" }`})}
+	paths := []string{"../../terraform/dev/videos.hcl", writeFiles(t, map[string]string{"blob.hcl": `blob { url = "file:///blobs" }`})}
 	for _, text := range texts {
-		paths = append(paths, filepath.Join(files(t, map[string]string{"user.hcl": text}), "user.hcl"))
+		paths = append(paths, filepath.Join(writeFiles(t, map[string]string{"user.hcl": text}), "user.hcl"))
 	}
 	return paths
 }
@@ -45,10 +45,10 @@ func TestLoadDevAgent_MergesCatalogs(t *testing.T) {
 		"no videos block":  {[]string{`tenant "a" {}`}, "ddim-1:ddim", "ddim", "ddim"},
 		"no model":         {[]string{videosBlock(`keep = "1h"`)}, "ddim-1:ddim", "ddim", "ddim"},
 		"models":           {[]string{videosBlock(wan, ltx)}, "ddim-1:ddim wan:mine ltx:mine", "ddim", "wan"},
-		"own default":      {[]string{videosBlock(`default = "ddim"`), videosBlock(wan)}, "ddim-1:ddim wan:mine", "ddim", "ddim"},
+		"explicit default": {[]string{videosBlock(`default = "ddim"`), videosBlock(wan)}, "ddim-1:ddim wan:mine", "ddim", "ddim"},
 		"redefined model":  {[]string{videosBlock(modelBlock("ddim-1"))}, "ddim-1:mine", "ddim", "ddim-1"},
-		"model as alias":   {[]string{videosBlock(modelBlock("ddim"))}, "ddim-1:ddim ddim:mine", "", "ddim"},
-		"aliases of files": {[]string{videosBlock(`aliases = { w = "wan" }`, wan), videosBlock(`aliases = { l = "ltx" }`, ltx)}, "ddim-1:ddim wan:mine ltx:mine", "ddim l w", "wan"},
+		"model with the name of a built-in alias": {[]string{videosBlock(modelBlock("ddim"))}, "ddim-1:ddim ddim:mine", "", "ddim"},
+		"aliases in several files":                {[]string{videosBlock(`aliases = { w = "wan" }`, wan), videosBlock(`aliases = { l = "ltx" }`, ltx)}, "ddim-1:ddim wan:mine ltx:mine", "ddim l w", "wan"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a, err := LoadDevAgent(devFiles(t, c.files...)...)
@@ -123,6 +123,6 @@ func TestLoadDevAgent_ErrorsNameTheUsersLine(t *testing.T) {
 func TestLoadAgent_RejectsASecondVideosBlock(t *testing.T) {
 	_, err := LoadAgent(devFiles(t, videosBlock(modelBlock("wan")))...)
 	if err == nil || !strings.Contains(err.Error(), "user.hcl:1: Duplicate videos block") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want an error about the duplicate videos block", err)
 	}
 }

@@ -66,14 +66,14 @@ func ExpandVariables(filename string, src []byte, in VariableInputs) ([]byte, er
 
 // evaluator expands one gang file.
 type evaluator struct {
-	sources   map[string]*hcl.File
-	diags     hcl.Diagnostics
-	variables map[string]*variable
-	locals    map[string]*hcl.Attribute // not yet evaluated
-	scope     *hcl.EvalContext
-	edits     []sourceEdit
-	written   int  // bytes in edits
-	tooLarge  bool // a loop or a result exceeded its limit
+	sources     map[string]*hcl.File
+	diags       hcl.Diagnostics
+	variables   map[string]*variable
+	locals      map[string]*hcl.Attribute // the locals that have not been evaluated yet
+	scope       *hcl.EvalContext
+	edits       []sourceEdit
+	editedBytes int  // the total length of the edits' text
+	tooLarge    bool // a loop or a result exceeded its limit
 }
 
 type sourceEdit struct {
@@ -194,16 +194,16 @@ func (x *evaluator) rewriteAttribute(a *hclsyntax.Attribute) {
 		x.edits = append(x.edits, sourceEdit{at: a.SrcRange})
 		return
 	}
-	if !x.fits(a, minJSONBytes(value, MaxFileBytes)) {
+	if !x.checkFits(a, minJSONBytes(value, MaxFileBytes)) {
 		return
 	}
 	literal, err := ctyjson.SimpleJSONValue{Value: value}.MarshalJSON()
 	if err != nil {
 		x.fail(a.Expr.Range(), "Invalid "+a.Name, "%s: %v.", a.Name, err)
 	}
-	if text := a.Name + " = " + jsonToHCL.Replace(string(literal)); x.fits(a, len(text)) {
+	if text := a.Name + " = " + jsonToHCL.Replace(string(literal)); x.checkFits(a, len(text)) {
 		x.edits = append(x.edits, sourceEdit{a.SrcRange, text})
-		x.written = x.written + len(text)
+		x.editedBytes += len(text)
 	}
 }
 

@@ -28,7 +28,7 @@ func seaGang(attributes string) string {
 	return "gang \"sea\" {\n  template = \"ddim\"\n  gpus = 1\n" + attributes + "\n}\n"
 }
 
-func TestVariablePrecedenceAndTypes(t *testing.T) {
+func TestExpandVariables_AppliesPrecedenceAndTypes(t *testing.T) {
 	dir := t.TempDir()
 	for name, content := range map[string]string{
 		"a.hcl": "\ufeffc = 3\r\nd = 3\r\ne = 3\r\n", "b.json": `{"d": 4, "e": 4, "text": "${x}"}`, "prompt.txt": "a boat\r\n",
@@ -73,18 +73,18 @@ params = { all = [var.a, var.b, var.c, var.d, var.e, var.text, local.double, cho
 	}
 }
 
-func TestVariableTextIsNeverSyntax(t *testing.T) {
+func TestExpandVariables_NeverParsesAValueAsSyntax(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		value := rapid.StringOf(rapid.RuneFrom([]rune("$$%{{}\\\"bfu=<#\n\r\b\f\x1b海"))).Draw(t, "value")
 		spec, err := expandGang("f", "variable \"v\" {}\n"+seaGang("params = { (var.v) = var.v }"), VariableInputs{Assignments: []string{"v=" + value}})
 		var params map[string]string
 		if err != nil || json.Unmarshal(spec.Params, &params) != nil || len(params) != 1 || params[value] != value {
-			t.Fatalf("%s, %v", spec.Params, err)
+			t.Fatalf("got params %s and error %v, want the variable's text as both key and value", spec.Params, err)
 		}
 	})
 }
 
-func TestVariableErrors(t *testing.T) {
+func TestExpandVariables_ReportsErrors(t *testing.T) {
 	const number = "variable \"n\" {\n type = number\n validation {\n condition = var.n > 0\n error_message = \"Too few.\"\n }\n}\n"
 	for _, c := range []struct{ src, vars, want string }{
 		{number, "", "f:1: Unset variable"},
@@ -107,7 +107,7 @@ func TestVariableErrors(t *testing.T) {
 	}
 }
 
-func TestRequestsAreNotEvaluated(t *testing.T) {
+func TestParseGangs_DoesNotCallFunctions(t *testing.T) {
 	if _, err := ParseGangs("request", []byte(seaGang(`params = { a = file("doc.go") }`))); err == nil {
 		t.Error("a request could read a file")
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// fileRefusal is a refusal of a gang file that keeps its individual diagnostics.
+// fileRefusal wraps the *gang.RefusedError for a gang file, and keeps the individual diagnostics for FieldErrors.
 type fileRefusal struct {
 	error
 	diags hcl.Diagnostics

@@ -24,7 +24,7 @@ func ResolveFiles(filename string, src []byte, resolve FileResolver) ([]byte, er
 		return nil, err
 	}
 	src = r.sources[filename].Bytes // ranges refer to the normalized text
-	for _, g := range slices.Backward(r.gangs) {
+	for _, g := range slices.Backward(r.positions) {
 		if len(g.files) == 0 {
 			continue
 		}
@@ -45,7 +45,7 @@ func ResolveProjects(filename string, src []byte, resolve func(dir string, inclu
 		return nil, err
 	}
 	src = r.sources[filename].Bytes
-	for _, g := range slices.Backward(r.gangs) {
+	for _, g := range slices.Backward(r.positions) {
 		if g.project == "" {
 			continue
 		}
@@ -66,15 +66,18 @@ func ResolveProjects(filename string, src []byte, resolve func(dir string, inclu
 	return src, nil
 }
 
-// splice replaces an expression with a JSON object or list, which is also valid HCL. It keeps the number of lines.
+// splice replaces the expression at a range with a JSON object or list, which is also valid HCL. It adds newlines so
+// that later lines keep their numbers.
 func splice(src []byte, at hcl.Range, value []byte) []byte {
 	padding := bytes.Repeat([]byte("\n"), at.End.Line-at.Start.Line)
 	return slices.Concat(src[:at.Start.Byte], value[:1], padding, value[1:], src[at.End.Byte:])
 }
 
+// resolveSources returns the upload IDs of a gang's files, keyed by their names in the gang. Each value in sources is
+// a local path or already an upload ID.
 func resolveSources(sources map[string]string, resolve FileResolver) (map[string]string, error) {
 	ids := make(map[string]string)
-	check := gang.Overrides{Files: make(map[string]gang.Artifact)}
+	overrides := gang.Overrides{Files: make(map[string]gang.Artifact)}
 	for _, name := range slices.Sorted(maps.Keys(sources)) {
 		found := map[string]string{name: sources[name]}
 		if !attrs.UploadID.MatchString(sources[name]) {
@@ -89,8 +92,8 @@ func resolveSources(sources map[string]string, resolve FileResolver) (map[string
 				return nil, fmt.Errorf("two different files are named %q", name)
 			}
 			ids[name] = id
-			check.Files[name] = gang.Artifact{}
+			overrides.Files[name] = gang.Artifact{}
 		}
 	}
-	return ids, check.Validate()
+	return ids, overrides.Validate()
 }

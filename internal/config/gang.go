@@ -10,7 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/gang/attrs"
 )
 
-// Defaults of a gang.
+// These are the values of attributes that a gang omits.
 const (
 	DefaultTenant       = "default"
 	DefaultTier         = "production"
@@ -28,7 +28,7 @@ func ParseGangs(filename string, src []byte) ([]gang.Spec, error) {
 	return r.specs, r.result()
 }
 
-// readGangFile reads either HCL or JSON.
+// readGangFile reads the gangs of a file, which may be HCL or JSON.
 func readGangFile(filename string, src []byte) (*gangReader, error) {
 	if IsJSON(src) {
 		return readGangsJSON(filename, src)
@@ -42,7 +42,7 @@ func readGangs(filename string, src []byte) (*gangReader, error) {
 	if diags.HasErrors() {
 		return nil, newParseError(diags, r.sources)
 	}
-	r.file(file.Body)
+	r.readTopLevel(file.Body)
 	if len(r.specs) == 0 && !r.diags.HasErrors() {
 		at := hcl.Range{Filename: filename, Start: hcl.InitialPos, End: hcl.InitialPos}
 		r.diags = append(r.diags, newDiagnostic("", at, "No gang", `The file must contain at least one gang "NAME" { ... } block.`))
@@ -50,7 +50,7 @@ func readGangs(filename string, src []byte) (*gangReader, error) {
 	return r, nil
 }
 
-func (r *gangReader) file(body hcl.Body) {
+func (r *gangReader) readTopLevel(body hcl.Body) {
 	r.read(body, nil, blockSchema{kind: "gang", label: "name",
 		doc: "Describes one gang. Its name has up to 40 of `a-z`, `0-9` and `-`, and neither starts nor ends with `-`. Its ID is the " +
 			"name followed by 8 unique characters. An attribute that is marked as an override needs that entry in the template's " +
@@ -59,7 +59,7 @@ func (r *gangReader) file(body hcl.Body) {
 		read: func(b *hcl.Block) {
 			spec := newSpec("")
 			spec.Name = b.Labels[0]
-			r.gang(b.Body, &attrs.Draft{Spec: &spec}, b.DefRange, b.LabelRanges[0])
+			r.readGang(b.Body, &attrs.Draft{Spec: &spec}, b.DefRange, b.LabelRanges[0])
 			r.specs = append(r.specs, spec)
 		}})
 }
@@ -73,9 +73,9 @@ func newSpec(tenant string) gang.Spec {
 // gangReader decodes gangs, with the same schema for HCL and JSON.
 type gangReader struct {
 	bodyReader
-	sources map[string]*hcl.File
-	specs   []gang.Spec
-	gangs   []gangSource // parallel to specs
+	sources   map[string]*hcl.File
+	specs     []gang.Spec
+	positions []gangSource // positions[i] describes specs[i]
 	// refusals are the errors of well-formed gangs that request something impossible.
 	refusals hcl.Diagnostics
 }
@@ -97,70 +97,73 @@ func (r *gangReader) checkPipeline() {
 		return
 	}
 	if i, err := gang.Pipeline(r.specs).Check(); err != nil {
-		r.check(err, attrRanges{at: r.gangs[i].at}, r.gangs[i].whole)
+		r.reportErrors(err, attrRanges{at: r.positions[i].at}, r.positions[i].gangRange)
 	}
 }
 
 const onlyInScenarios = "is only valid in scenarios"
 
 var scenarioOnly = []attribute{
-	refused("count", onlyInScenarios),
-	refused("at", onlyInScenarios),
-	refused("every", onlyInScenarios),
-	refused("duration", onlyInScenarios+": use estimate for a submitted gang"),
+	refusedAttribute("count", onlyInScenarios),
+	refusedAttribute("at", onlyInScenarios),
+	refusedAttribute("every", onlyInScenarios),
+	refusedAttribute("duration", onlyInScenarios+": use estimate for a submitted gang"),
 }
 
-// gang reads and validates a submitted gang. Errors about a missing attribute point to the range whole.
-func (r *gangReader) gang(body hcl.Body, d *attrs.Draft, whole, name hcl.Range, more ...attribute) {
-	found := r.readTable(body, d.Attributes(), append(more, scenarioOnly...), r.refusedBlock("exit", onlyInScenarios))
-	d.Finish()
+// readGang reads and validates a submitted gang. Errors about a missing attribute point to the range gangRange.
+func (r *gangReader) readGang(body hcl.Body, draft *attrs.Draft, gangRange, nameRange hcl.Range, extraAttributes ...attribute) {
+	found := r.readGangBody(body, draft.Attributes(), append(extraAttributes, scenarioOnly...), r.refusedBlock("exit", onlyInScenarios))
+	draft.Finish()
 	if _, ok := found.at["name"]; !ok {
-		found.at["name"] = name
+		found.at["name"] = nameRange
 	}
-	r.check(d.Spec.Validate(), found, whole)
-	r.gangs = append(r.gangs, gangSource{d.Spec.Name, whole, found.at, d.FileSources, d.ProjectDir, d.Include})
+	r.reportErrors(draft.Spec.Validate(), found, gangRange)
+	r.positions = append(r.positions, gangSource{draft.Spec.Name, gangRange, found.at, draft.FileSources, draft.ProjectDir, draft.Include})
 }
 
-// readTable reads a body that has rows of the table of gang attributes, and further attributes and blocks.
-func (r *gangReader) readTable(body hcl.Body, rows []attrs.Attribute, more []attribute, blocks ...blockSchema) attrRanges {
+// readGangBody reads a body that has the given gang attributes from package attrs, and the extra attributes and blocks.
+func (r *gangReader) readGangBody(body hcl.Body, gangAttributes []attrs.Attribute, extraAttributes []attribute, blocks ...blockSchema) attrRanges {
 	inner := attrRanges{at: map[string]hcl.Range{}, invalid: map[string]bool{}}
-	for _, a := range rows {
-		if open := a.Block; open != nil {
-			read := func(b *hcl.Block) { inner.add(b.Type, r.read(b.Body, appendRows(nil, open()...))) }
+	for _, a := range gangAttributes {
+		if nestedAttributes := a.Block; nestedAttributes != nil {
+			read := func(b *hcl.Block) {
+				inner.add(b.Type, r.read(b.Body, appendGangAttributes(nil, nestedAttributes()...)))
+			}
 			blocks = append(blocks, blockSchema{kind: a.Name, doc: a.Doc, read: read})
 		}
 	}
-	found := r.read(body, appendRows(more, rows...), blocks...)
+	found := r.read(body, appendGangAttributes(extraAttributes, gangAttributes...), blocks...)
 	found.add("", inner)
 	return found
 }
 
 // gangSource holds the source positions of a gang and its attributes.
 type gangSource struct {
-	name    string
-	whole   hcl.Range
-	at      map[string]hcl.Range
-	files   map[string]string // the files attribute, as written
-	project string            // the project attribute, if it is a local path
-	include []string
+	name      string
+	gangRange hcl.Range
+	at        map[string]hcl.Range
+	files     map[string]string // the files attribute, as written
+	project   string            // the project attribute, if it is a local path
+	include   []string
 }
 
-func refused(name, why string) attribute {
-	return attribute{name: name, refused: true, set: func(any) error { return errors.New(why) }}
+// refusedAttribute returns an attribute for which every value is an error, with the given reason.
+func refusedAttribute(name, reason string) attribute {
+	return attribute{name: name, refused: true, set: func(any) error { return errors.New(reason) }}
 }
 
-func (r *gangReader) refusedBlock(kind, why string) blockSchema {
+func (r *gangReader) refusedBlock(kind, reason string) blockSchema {
 	return blockSchema{kind: kind, refused: true, read: func(b *hcl.Block) {
-		r.diags = append(r.diags, newDiagnostic(b.Type, b.DefRange, "Invalid "+b.Type, b.Type+" "+why+"."))
+		r.diags = append(r.diags, newDiagnostic(b.Type, b.DefRange, "Invalid "+b.Type, b.Type+" "+reason+"."))
 	}}
 }
 
-// check converts a spec's validation errors to diagnostics at their attributes' positions. It skips fields that could
-// not be decoded, which already have a diagnostic.
-func (r *gangReader) check(errs error, found attrRanges, whole hcl.Range) {
+// reportErrors converts a spec's validation errors to diagnostics at their attributes' positions. It skips fields
+// that could not be decoded, which already have a diagnostic.
+func (r *gangReader) reportErrors(errs error, found attrRanges, gangRange hcl.Range) {
 	for _, err := range flattenErrors(errs) {
 		field := ""
-		at := whole
+		at := gangRange
 		into := &r.diags
 		if f := new(gang.FieldError); errors.As(err, &f) {
 			field = f.Field

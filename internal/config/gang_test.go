@@ -72,7 +72,7 @@ func TestHCLAndJSONGiveTheSameGangs(t *testing.T) {
 	}
 }
 
-func TestSizes(t *testing.T) {
+func TestParseGangs_ReadsMemorySizes(t *testing.T) {
 	for _, c := range []struct {
 		size string
 		mib  int // -1 if the size is invalid
@@ -100,14 +100,14 @@ func TestParseGangs_RejectsInputs(t *testing.T) {
 	_, inJSON := ParseGangsJSON("request", []byte(`{"name": "a", "template": "t", "gpus": 1, "inputs": {"x": {"key": "artifacts/b-00000000/video.mp4"}}}`))
 	for _, err := range []error{inHCL, inJSON} {
 		if err == nil || !strings.Contains(err.Error(), "inputs") {
-			t.Errorf("%v, want a refusal of inputs", err)
+			t.Errorf("got %v, want an error about inputs", err)
 		}
 	}
 }
 
 // The cost of parsing untrusted input must be linear in its size. Each of these inputs would otherwise overflow the
 // stack, use gigabytes of memory, or take very long.
-func TestHostileInput(t *testing.T) {
+func TestParseGangs_RejectsExpensiveInput(t *testing.T) {
 	body := func(s string) string {
 		return "gang \"a\" {\n template = \"t\"\n gpus = 1\n params = {\n x = " + s + "\n }\n}\n"
 	}
@@ -132,33 +132,34 @@ func TestHostileInput(t *testing.T) {
 	}
 	for name, src := range hcl {
 		if _, err := ParseGangs("g.hcl", []byte(src)); !isParseError(err) {
-			t.Errorf("HCL %s: got %v, want an UnreadableError", name, err)
+			t.Errorf("HCL %s: got %v, want a ParseError", name, err)
 		}
 	}
 	object := func(s string) string { return `{"name": "a", "template": "t", "gpus": 1, "params": {"x": ` + s + `}}` }
 	for name, src := range map[string]string{
-		"arrays":       object(strings.Repeat("[", 500_000)),
-		"closed":       object(strings.Repeat("[", 9_000) + strings.Repeat("]", 9_000)),
-		"large number": object("1e999999999"),
-		"twice":        object(`{"a": 1, "a": 2}`),
-		"size":         strings.Repeat(" ", MaxFileBytes) + object("1"),
+		"arrays":        object(strings.Repeat("[", 500_000)),
+		"closed arrays": object(strings.Repeat("[", 9_000) + strings.Repeat("]", 9_000)),
+		"large number":  object("1e999999999"),
+		"duplicate key": object(`{"a": 1, "a": 2}`),
+		"size":          strings.Repeat(" ", MaxFileBytes) + object("1"),
 	} {
 		if _, err := ParseGangsJSON("request", []byte(src)); !isParseError(err) {
-			t.Errorf("JSON %s: got %v, want an UnreadableError", name, err)
+			t.Errorf("JSON %s: got %v, want a ParseError", name, err)
 		}
 	}
 }
 
+// isParseError reports whether err is a *ParseError whose message is short enough to show.
 func isParseError(err error) bool {
-	var unreadable *ParseError
-	return errors.As(err, &unreadable) && len(err.Error()) < 64<<10
+	var parseErr *ParseError
+	return errors.As(err, &parseErr) && len(err.Error()) < 64<<10
 }
 
 func TestParseError_FieldNamesTheFirstInvalidAttribute(t *testing.T) {
 	_, err := ParseGangsJSON("request", []byte(`{"name": "a", "template": "t", "gpus": 0, "infra_retries": -1}`))
-	var unreadable *ParseError
-	if !errors.As(err, &unreadable) || unreadable.Field() != "gpus" {
-		t.Fatalf("got %v", err)
+	var parseErr *ParseError
+	if !errors.As(err, &parseErr) || parseErr.Field() != "gpus" {
+		t.Fatalf("got %v, want a ParseError for the field gpus", err)
 	}
 }
 
@@ -190,7 +191,7 @@ func TestParseGangs_RefusesImpossibleGangs(t *testing.T) {
 		var refused *gang.RefusedError
 		if c.wantErr == "" {
 			if !isParseError(err) || !strings.Contains(err.Error(), "5000") {
-				t.Errorf("%q: got %v, want an UnreadableError with both", c.attributes, err)
+				t.Errorf("%q: got %v, want a ParseError that also lists the refusal", c.attributes, err)
 			}
 		} else if !errors.As(err, &refused) || !strings.Contains(err.Error(), c.wantErr) {
 			t.Errorf("%q: got %v, want a refusal with %q", c.attributes, err, c.wantErr)
@@ -204,12 +205,12 @@ func checkParsed(t *testing.T, src []byte, parse func(string, []byte) ([]gang.Sp
 	if err != nil {
 		var refused *gang.RefusedError
 		if !isParseError(err) && !errors.As(err, &refused) || err.Error() == "" {
-			t.Fatalf("neither an UnreadableError that can be shown nor a refusal: %v", err)
+			t.Fatalf("got %v, want a ParseError or a refusal, with a message", err)
 		}
 		return
 	}
 	if len(specs) == 0 {
-		t.Fatal("no gang and no error")
+		t.Fatal("the parser returned neither a gang nor an error")
 	}
 	for _, s := range specs {
 		if err := s.Validate(); err != nil {

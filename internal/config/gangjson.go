@@ -38,20 +38,20 @@ func readGangsJSON(filename string, src []byte) (*gangReader, error) {
 	r.specs = make([]gang.Spec, len(objects))
 	for i, o := range objects {
 		r.specs[i] = newSpec("")
-		r.jsonGang(doc, o, &r.specs[i])
+		r.readJSONGang(doc, o, &r.specs[i])
 	}
 	return r, nil
 }
 
-func (r *gangReader) jsonGang(doc document, o span, into *gang.Spec) {
-	file, diags := hcljson.ParseWithStartPos(doc.src[o.from:o.to], doc.filename, doc.position(o.from))
+func (r *gangReader) readJSONGang(doc document, object span, into *gang.Spec) {
+	file, diags := hcljson.ParseWithStartPos(doc.src[object.from:object.to], doc.filename, doc.position(object.from))
 	if diags.HasErrors() {
 		r.diags = append(r.diags, diags...)
 		return
 	}
-	whole := doc.at(o.from, o.from+1)
+	gangRange := doc.rangeOf(object.from, object.from+1)
 	d := &attrs.Draft{Spec: into}
-	r.gang(file.Body, d, whole, whole, appendRows(nil, d.Name())...)
+	r.readGang(file.Body, d, gangRange, gangRange, appendGangAttributes(nil, d.Name())...)
 }
 
 // document is a source text that can convert byte offsets to HCL positions.
@@ -63,15 +63,15 @@ type document struct {
 // span is a part of a document, in bytes.
 type span struct{ from, to int }
 
-// notUTF8 reports the byte at an offset as invalid.
+// notUTF8 returns a diagnostic for the byte at an offset, which is not valid UTF-8.
 func (d document) notUTF8(at int) *hcl.Diagnostic {
-	return newDiagnostic("", d.at(at, at+1), "Invalid character encoding", "The input is not UTF-8. Save it as UTF-8.")
+	return newDiagnostic("", d.rangeOf(at, at+1), "Invalid character encoding", "The input is not UTF-8. Save it as UTF-8.")
 }
 
 // objects returns the span of each gang object in the document.
 func (d document) objects() ([]span, *hcl.Diagnostic) {
 	if len(d.src) > MaxFileBytes {
-		return nil, newDiagnostic("", d.at(0, 1), "Too large", fmt.Sprintf("The input has %d bytes; the limit is %d.", len(d.src), MaxFileBytes))
+		return nil, newDiagnostic("", d.rangeOf(0, 1), "Too large", fmt.Sprintf("The input has %d bytes; the limit is %d.", len(d.src), MaxFileBytes))
 	}
 	if at := textfile.IndexInvalid(d.src); at >= 0 {
 		return nil, d.notUTF8(at)
@@ -79,17 +79,17 @@ func (d document) objects() ([]span, *hcl.Diagnostic) {
 	var whole json.RawMessage
 	dec := json.NewDecoder(bytes.NewReader(d.src))
 	if err := dec.Decode(&whole); err != nil {
-		return nil, d.syntax(err)
+		return nil, d.syntaxDiagnostic(err)
 	}
 	end := int(dec.InputOffset())
 	if _, err := dec.Token(); err != io.EOF {
-		return nil, newDiagnostic("", d.at(end, end+1), "Invalid JSON", "Unexpected data after the JSON value.")
+		return nil, newDiagnostic("", d.rangeOf(end, end+1), "Invalid JSON", "Unexpected data after the JSON value.")
 	}
 	outer := span{end - len(whole), end}
 	if whole[0] != '[' {
-		return d.onlyObjects([]span{outer})
+		return d.requireObjects([]span{outer})
 	}
-	return d.onlyObjects(d.elements(outer))
+	return d.requireObjects(d.elements(outer))
 }
 
 // elements returns the spans of an array's elements. The array must be well formed.
@@ -106,28 +106,28 @@ func (d document) elements(array span) []span {
 	return spans
 }
 
-func (d document) onlyObjects(spans []span) ([]span, *hcl.Diagnostic) {
+func (d document) requireObjects(spans []span) ([]span, *hcl.Diagnostic) {
 	if len(spans) == 0 {
-		return nil, newDiagnostic("", d.at(0, 1), "No gang", "The array must contain at least one object.")
+		return nil, newDiagnostic("", d.rangeOf(0, 1), "No gang", "The array must contain at least one object.")
 	}
 	for _, s := range spans {
 		if d.src[s.from] != '{' {
-			return nil, newDiagnostic("", d.at(s.from, s.to), "Not a gang", "Expected a JSON object, or an array of objects.")
+			return nil, newDiagnostic("", d.rangeOf(s.from, s.to), "Not a gang", "Expected a JSON object, or an array of objects.")
 		}
 	}
 	return spans, nil
 }
 
-func (d document) syntax(err error) *hcl.Diagnostic {
+func (d document) syntaxDiagnostic(err error) *hcl.Diagnostic {
 	at := len(d.src)
 	var syntax *json.SyntaxError
 	if errors.As(err, &syntax) && syntax.Offset > 0 {
 		at = int(syntax.Offset) - 1
 	}
-	return newDiagnostic("", d.at(at, at+1), "Invalid JSON", fmt.Sprintf("Parsing failed: %v.", err))
+	return newDiagnostic("", d.rangeOf(at, at+1), "Invalid JSON", fmt.Sprintf("Parsing failed: %v.", err))
 }
 
-func (d document) at(from, to int) hcl.Range {
+func (d document) rangeOf(from, to int) hcl.Range {
 	return hcl.Range{Filename: d.filename, Start: d.position(from), End: d.position(to)}
 }
 

@@ -35,11 +35,11 @@ func TestDiagnostics(t *testing.T) {
 					t.Fatal(err)
 				}
 				err = parse(name, src)
-				var unreadable *ParseError
-				if !errors.As(err, &unreadable) {
-					t.Fatalf("got %v, want an UnreadableError", err)
+				var parseErr *ParseError
+				if !errors.As(err, &parseErr) {
+					t.Fatalf("got %v, want a ParseError", err)
 				}
-				compare(t, name+".txt", unreadable.Error()+"\n")
+				checkGolden(t, name+".txt", parseErr.Error()+"\n")
 			})
 		}
 	}
@@ -47,7 +47,7 @@ func TestDiagnostics(t *testing.T) {
 
 func errorOf[T any](_ T, err error) error { return err }
 
-func compare(t *testing.T, golden, got string) {
+func checkGolden(t *testing.T, golden, got string) {
 	t.Helper()
 	if *update {
 		if err := os.WriteFile(golden, []byte(got), 0o644); err != nil {

@@ -11,13 +11,14 @@ import (
 )
 
 const (
-	// maxImageMiB is below the largest version that a manifest can describe.
+	// maxImageMiB limits max_image_size, so that an image always fits in the manifest of one version in the model registry.
 	maxImageMiB = 1 << 20
 	// maxImages is the number of versions that one name in the model registry holds.
 	maxImages = 256
 )
 
-// registryPattern requires a host, because references are matched in their normalized form.
+// registryPattern matches a valid entry of image_registries. An entry must have a host, because it is compared with
+// normalized image references, which always have one.
 var registryPattern = regexp.MustCompile(`^(localhost|[a-z0-9.:\[\]*-]*[.:*][a-z0-9.:\[\]*-]*)(/[a-z0-9._/*-]*[a-z0-9*])?$`)
 
 func registryPatterns(v any) ([]string, error) {
@@ -30,7 +31,8 @@ func registryPatterns(v any) ([]string, error) {
 	return patterns, err
 }
 
-// credentialPatterns refuses wildcard hosts. A helper may give the same token for any host, and a tenant could name its own server.
+// credentialPatterns is like registryPatterns, but refuses wildcards in the host. A Docker credential helper may
+// return the same token for any host, so a tenant could otherwise receive that token by naming its own server.
 func credentialPatterns(v any) ([]string, error) {
 	patterns, err := registryPatterns(v)
 	for _, pattern := range patterns {
@@ -62,7 +64,7 @@ func imagePolicy(p *policy.Images) []attribute {
 				}
 				return errors.New("must be at least 1MiB")
 			}},
-		{name: "max_images", set: numberBetween(&p.MaxCount, 1, maxImages), def: fmt.Sprintf("`%d`", policy.Images{}.Count()),
+		{name: "max_images", set: intBetween(&p.MaxCount, 1, maxImages), def: fmt.Sprintf("`%d`", policy.Images{}.Count()),
 			doc: "The maximum number of images stored for the tenant. A new image replaces the least recently used one that no " +
 				"unfinished gang needs."},
 	}

@@ -7,7 +7,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// AddLabels returns a valid gang file with labels added to each gang. They replace labels of the same key.
+// AddLabels returns a copy of a gang file with labels added to each gang. They replace labels that have the same key.
+// The file must be valid.
 func AddLabels(filename string, src []byte, labels map[string]string) ([]byte, error) {
 	separator := "\nlabels = "
 	escape := jsonToHCL.Replace
@@ -20,7 +21,7 @@ func AddLabels(filename string, src []byte, labels map[string]string) ([]byte, e
 		return nil, err
 	}
 	src = r.sources[filename].Bytes // ranges refer to the normalized text
-	for i, g := range slices.Backward(r.gangs) {
+	for i, g := range slices.Backward(r.positions) {
 		merged := make(map[string]string)
 		maps.Copy(merged, r.specs[i].Labels)
 		maps.Copy(merged, labels)

@@ -63,7 +63,8 @@ func earliest(diags hcl.Diagnostics) hcl.Diagnostics {
 	return hcl.Diagnostics{slices.MinFunc(diags, func(a, b *hcl.Diagnostic) int { return cmp.Compare(a.Subject.Start.Byte, b.Subject.Start.Byte) })}
 }
 
-// outermost drops the diagnostics within an expression that was already rejected. Its input must list parents first.
+// outermost drops the diagnostics within an expression that was already rejected. In diags, the diagnostic of an
+// expression must come before those of its subexpressions.
 func outermost(diags hcl.Diagnostics) hcl.Diagnostics {
 	var kept hcl.Diagnostics
 	for _, d := range diags {

@@ -28,13 +28,13 @@ func Locate(filename string, src []byte, err error) error {
 	if readErr != nil {
 		return err
 	}
-	i := slices.IndexFunc(r.gangs, func(g gangSource) bool { return g.name == refused.Gang })
+	i := slices.IndexFunc(r.positions, func(g gangSource) bool { return g.name == refused.Gang })
 	if i < 0 {
 		return err
 	}
-	at, known := r.gangs[i].at[refused.Field]
+	at, known := r.positions[i].at[refused.Field]
 	if !known {
-		at = r.gangs[i].whole
+		at = r.positions[i].gangRange
 	}
 	reason := *refused
 	shown := *refused

@@ -16,57 +16,60 @@ const (
 	maxIterations = 100_000_000
 )
 
-// loop replaces the collection of a for expression or directive, or the arguments of setproduct.
-// HCL has no evaluation budget, so this is where a loop can be refused before it runs.
+// loop is an expression that counts iterations. It wraps the collection of a for expression or directive, or the
+// arguments of setproduct. HCL cannot limit the cost of an evaluation, so this wrapper refuses a loop that is too
+// long before the loop runs.
 type loop struct {
 	// The parentheses keep the wrapped expression visible to walks of the syntax tree.
 	*hclsyntax.ParenthesesExpr
-	x     *evaluator
-	at    hcl.Range
-	size  func(cty.Value) float64
-	limit float64
+	evaluator       *evaluator
+	at              hcl.Range
+	countIterations func(cty.Value) float64
+	limit           float64
 	// outer is the loop that evaluates this one, with the same collection, in each of its iterations.
 	outer *loop
-	// started counts the iterations so far. total also includes those that outer is certain to cause.
-	started, total float64
+	// started counts the iterations so far. predicted also includes those that the outer loop is certain to cause.
+	started, predicted float64
 }
 
-// Value returns an unknown value once any loop is over its limit, which skips the loop's body.
-// It reports to the evaluator, because try and can would discard a diagnostic.
+// Value evaluates the collection, and counts its elements as iterations. Once any loop is over its limit, Value
+// returns an unknown value, which makes HCL skip the loop's body. It reports the error to the evaluator, because the
+// functions try and can would discard a diagnostic.
 func (l *loop) Value(ctx *hcl.EvalContext) (cty.Value, hcl.Diagnostics) {
-	if l.x.tooLarge {
+	if l.evaluator.tooLarge {
 		return cty.DynamicVal, nil
 	}
 	collection, diags := l.Expression.Value(ctx)
-	n := l.size(collection)
+	n := l.countIterations(collection)
 	l.started += n
-	l.total = l.started
+	l.predicted = l.started
 	if l.outer != nil {
-		l.total = max(l.total, n*l.outer.total)
+		l.predicted = max(l.predicted, n*l.outer.predicted)
 	}
-	if l.total > l.limit {
-		l.x.failTooLarge(l.at, "Too many loop iterations", fmt.Sprintf(
-			"This makes at least %.0f iterations, counting the loops around it; the limit is %.0f. Use smaller collections or fewer nested loops.", l.total, l.limit))
+	if l.predicted > l.limit {
+		l.evaluator.failTooLarge(l.at, "Too many loop iterations", fmt.Sprintf(
+			"This makes at least %.0f iterations, counting the loops around it; the limit is %.0f. Use smaller collections or fewer nested loops.", l.predicted, l.limit))
 		return cty.DynamicVal, diags
 	}
 	return collection, diags
 }
 
-// elements returns the length of a collection as a float, so that products cannot overflow.
-func elements(v cty.Value) float64 {
+// countElements returns the length of a collection as a float, so that products cannot overflow.
+func countElements(v cty.Value) float64 {
 	if !v.IsKnown() || v.IsNull() || !v.CanIterateElements() {
 		return 0
 	}
 	return float64(v.LengthInt())
 }
 
-func combinations(sets cty.Value) float64 {
-	if elements(sets) == 0 {
+// countCombinations returns the number of elements that setproduct produces for a list of sets.
+func countCombinations(sets cty.Value) float64 {
+	if countElements(sets) == 0 {
 		return 0
 	}
 	n := 1.0
 	for _, set := range sets.Elements() {
-		n *= elements(set)
+		n *= countElements(set)
 	}
 	return n
 }
@@ -77,7 +80,7 @@ func (x *evaluator) limitLoops(root hclsyntax.Node) {
 	for _, node := range descendants(root) {
 		switch e := node.(type) {
 		case *hclsyntax.ForExpr:
-			e.CollExpr = x.newLoop(e, e.CollExpr, elements)
+			e.CollExpr = x.newLoop(e, e.CollExpr, countElements)
 			fors = append(fors, e)
 		case *hclsyntax.FunctionCallExpr:
 			if e.Name != "setproduct" || len(e.Args) == 0 {
@@ -88,10 +91,10 @@ func (x *evaluator) limitLoops(root hclsyntax.Node) {
 				e.ExpandFinal = true
 			}
 			last := len(e.Args) - 1
-			e.Args[last] = x.newLoop(e, e.Args[last], combinations)
+			e.Args[last] = x.newLoop(e, e.Args[last], countCombinations)
 		}
 	}
-	for _, e := range fors { // outermost first, so the nearest one wins
+	for _, e := range fors { // outer loops come first, so the nearest enclosing loop sets inner.outer last
 		for _, node := range descendants(e.ValExpr) {
 			if inner, ok := node.(*loop); ok {
 				inner.outer = nil
@@ -106,7 +109,7 @@ func (x *evaluator) limitLoops(root hclsyntax.Node) {
 func (x *evaluator) newLoop(owner, collection hclsyntax.Expression, size func(cty.Value) float64) *loop {
 	return &loop{
 		ParenthesesExpr: &hclsyntax.ParenthesesExpr{Expression: collection, SrcRange: collection.Range()},
-		x:               x, at: owner.Range(), size: size, limit: maxIterations,
+		evaluator:       x, at: owner.Range(), countIterations: size, limit: maxIterations,
 	}
 }
 

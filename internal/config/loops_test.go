@@ -42,7 +42,7 @@ func TestExpandVariables_RefusesLargeLoops(t *testing.T) {
 func TestExpandVariables_RefusesLargeLoopsInLocals(t *testing.T) {
 	src := "locals {\n a = [for i in range(1000) : [for j in range(1000) : j]]\n b = concat(local.a, [])\n}\n" + seaGang("params = { a = local.b }")
 	if _, err := expandGang("f", src, VariableInputs{}); !strings.HasPrefix(fmt.Sprint(err), "f:2: Too many loop iterations") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want an error about too many loop iterations at line 2", err)
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 func (r *agentReader) nomadNamespace(b *hcl.Block) {
 	name := b.Labels[0]
 	tenant := ""
-	found := r.read(b.Body, []attribute{{name: "tenant", required: true, set: nameOf(&tenant),
+	found := r.read(b.Body, []attribute{{name: "tenant", required: true, set: nonEmptyText(&tenant),
 		doc: "The tenant to which the namespace's gangs belong."}})
 	switch _, repeated := r.agent.NomadNamespaces[name]; {
 	case found.invalid["tenant"]:

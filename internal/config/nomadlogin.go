@@ -31,13 +31,13 @@ func (r *agentReader) loginMapping(b *hcl.Block) (m auth.Mapping) {
 	scope := ""
 	diagsBefore := len(r.diags)
 	r.read(b.Body, []attribute{
-		{name: "nomad_policy", set: nameOf(&m.NomadPolicy),
+		{name: "nomad_policy", set: nonEmptyText(&m.NomadPolicy),
 			doc: "Matches tokens that have this ACL policy, directly or through a role. The policy must exist, but needs no capability."},
-		{name: "nomad_role", set: nameOf(&m.NomadRole), doc: "Matches tokens that have this ACL role."},
+		{name: "nomad_role", set: nonEmptyText(&m.NomadRole), doc: "Matches tokens that have this ACL role."},
 		{name: "management", set: boolean(&m.Management), def: "false", doc: "Matches management tokens, which match no other mapping."},
 		{name: "role", set: oneOf(&role, string(auth.Tenant), string(auth.Viewer), string(auth.Operator)), def: `"tenant"`,
 			doc: "The role that matching tokens get."},
-		{name: "tenant", set: nameOf(&m.Tenant), doc: "The tenant that matching tokens act as. The role `tenant` requires it."},
+		{name: "tenant", set: nonEmptyText(&m.Tenant), doc: "The tenant that matching tokens act as. The role `tenant` requires it."},
 		{name: "scope", set: oneOf(&scope, string(auth.ScopeVideos), string(auth.ScopeGangs)), def: "both APIs",
 			doc: "Restricts a tenant's tokens to the video API or to the gang API."},
 	})

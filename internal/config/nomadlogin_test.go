@@ -40,7 +40,7 @@ func TestNomadLogin_Invalid(t *testing.T) {
 		mapping(`nomad_policy = "a"`, `role = "node"`):                        "must be one of",
 		mapping(`nomad_policy = "a"`, `role = "operator"`, `scope = "gangs"`): "cannot have a scope",
 	} {
-		_, err := LoadAgent(files(t, map[string]string{"a.hcl": `blob { url = "file:///b" }` + "\n" + src}))
+		_, err := LoadAgent(writeFiles(t, map[string]string{"a.hcl": `blob { url = "file:///b" }` + "\n" + src}))
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s\ngot %v, want %q", src, err, want)
 		}

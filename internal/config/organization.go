@@ -18,11 +18,11 @@ func (r *rulesReader) organization(b *hcl.Block) {
 	found := r.readRules(b, []attribute{
 		{name: "weight", set: factor(&o.Weight), def: "1",
 			doc: "The fair-share weight among organizations and the tenants that belong to none."},
-		{name: "guaranteed", set: numberBetween(&o.Guaranteed, 0, maxCount), def: "the total of its tenants",
+		{name: "guaranteed", set: intBetween(&o.Guaranteed, 0, maxCount), def: "the total of its tenants",
 			doc: "The number of GPUs that its tenants together can reclaim from others. It includes their own guarantees, so it cannot " +
 				"be less than their total, and it cannot exceed `max_gpus`. It does not protect their gangs from their own higher tiers. " +
 				"It cannot reclaim from a higher tier, or from a gang with `preemptible = false`."},
-		{name: "max_gpus", set: numberBetween(&o.MaxGPUs, 1, maxCount), def: "unlimited",
+		{name: "max_gpus", set: intBetween(&o.MaxGPUs, 1, maxCount), def: "unlimited",
 			doc: "The quota of GPUs that all its tenants use at once. At the quota, a gang can preempt the organization's lower tiers."},
 	})
 	r.rules.Organizations = append(r.rules.Organizations, o)
@@ -48,10 +48,10 @@ func (r *rulesReader) checkGuarantee(o scheduler.Organization, at hcl.Range) {
 	}
 }
 
-// referOrganization checks, once the whole file is read, that an organization is declared.
-func (r *rulesReader) referOrganization(name string, at hcl.Range) {
+// checkOrganizationLater checks, once the whole file is read, that an organization is declared.
+func (r *rulesReader) checkOrganizationLater(name string, at hcl.Range) {
 	r.deferred = append(r.deferred, func() {
-		declared := r.named["organization"]
+		declared := r.declared["organization"]
 		if _, known := declared[name]; known {
 			return
 		}

@@ -15,8 +15,8 @@ type exposure int
 
 const (
 	exposedWhole    exposure = iota
-	exposedNonEmpty          // flattened or joined, so empty elements disappear
-	exposedLength            // iterated over, with some output for each element
+	exposedNonEmpty          // the value is flattened or joined, so only its non-empty elements appear
+	exposedLength            // a loop iterates over the value, and produces some output for each element
 )
 
 // outputLoops finds the loops that add to the expanded file in every iteration, and lowers their limit.
@@ -31,6 +31,7 @@ type exposedExpr struct {
 	how  exposure
 }
 
+// limitOutputLoops applies maxOutputIterations to the loops whose results end up in the expanded file.
 func (x *evaluator) limitOutputLoops(file *hclsyntax.Body) {
 	o := outputLoops{locals: x.locals, visited: make(map[exposedExpr]bool)}
 	for _, block := range file.Blocks {
@@ -45,6 +46,7 @@ func (x *evaluator) limitOutputLoops(file *hclsyntax.Body) {
 	}
 }
 
+// follow visits each expression, unless it has already been visited with the same exposure.
 func (o outputLoops) follow(how exposure, exprs ...hclsyntax.Expression) {
 	for _, expr := range exprs {
 		if key := (exposedExpr{expr, how}); !o.visited[key] {
@@ -54,6 +56,7 @@ func (o outputLoops) follow(how exposure, exprs ...hclsyntax.Expression) {
 	}
 }
 
+// visit lowers the limit if expr is a loop, and follows the expressions that produce its value.
 func (o outputLoops) visit(how exposure, expr hclsyntax.Expression) {
 	switch e := expr.(type) {
 	case *loop:
@@ -79,6 +82,7 @@ func (o outputLoops) visit(how exposure, expr hclsyntax.Expression) {
 	}
 }
 
+// visitElements follows the expressions that produce the elements of a collection or the parts of a string.
 func (o outputLoops) visitElements(how exposure, expr hclsyntax.Expression) {
 	switch e := expr.(type) {
 	case *hclsyntax.ForExpr:
@@ -127,16 +131,17 @@ func mayBeEmpty(expr hclsyntax.Expression) bool {
 	return true
 }
 
-// fits reports whether the expanded file has room for more bytes, and fails the attribute if not.
-func (x *evaluator) fits(a *hclsyntax.Attribute, size int) bool {
-	if x.written+size > MaxFileBytes {
+// checkFits reports whether the expanded file has room for size more bytes. If it does not, checkFits records an
+// error at the attribute.
+func (x *evaluator) checkFits(a *hclsyntax.Attribute, size int) bool {
+	if x.editedBytes+size > MaxFileBytes {
 		x.failTooLarge(a.Expr.Range(), "Expression result too large", fmt.Sprintf(
 			"With %s, the results of the file's loops and functions exceed the limit of %d bytes.", a.Name, MaxFileBytes))
 	}
 	return !x.tooLarge
 }
 
-// failTooLarge reports only the first excess, because evaluation stops there.
+// failTooLarge records that a limit was exceeded. It records only the first such error, because evaluation stops there.
 func (x *evaluator) failTooLarge(at hcl.Range, summary, detail string) {
 	if !x.tooLarge {
 		x.tooLarge = true
@@ -144,8 +149,8 @@ func (x *evaluator) failTooLarge(at hcl.Range, summary, detail string) {
 	}
 }
 
-// minJSONBytes is a lower bound of a value's size as JSON, and far cheaper than encoding it.
-// It stops counting above limit.
+// minJSONBytes returns a lower bound of a value's size as JSON, and is far cheaper than encoding the value. It stops
+// counting above limit.
 func minJSONBytes(v cty.Value, limit int) int {
 	switch {
 	case !v.IsKnown() || v.IsNull():

@@ -15,7 +15,7 @@ func gangWith(attributes string) []byte {
 	return []byte("gang \"a\" {\n  template = \"t\"\n  " + attributes + "\n  gpus = 1\n}\n")
 }
 
-func TestOverridesAreRead(t *testing.T) {
+func TestParseGangs_ReadsOverrides(t *testing.T) {
 	for attributes, want := range map[string]*gang.Overrides{
 		`env = {}`:                               nil,
 		`command = "python"`:                     {Command: "python"},
@@ -30,7 +30,7 @@ func TestOverridesAreRead(t *testing.T) {
 	}
 }
 
-func TestInvalidOverrides(t *testing.T) {
+func TestParseGangs_RejectsInvalidOverrides(t *testing.T) {
 	id := `"sha256:` + strings.Repeat("a", 64) + `"`
 	for _, attributes := range []string{
 		`command = ""`, `command = ["a"]`, `command = "--flag"`, `command = "A=b"`,
@@ -45,7 +45,7 @@ func TestInvalidOverrides(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, want := fieldOf(append(r.diags, r.refusals...)), strings.Fields(attributes)[0]; got != want {
-			t.Errorf("%.60s: the fault is in %q, want %q", attributes, got, want)
+			t.Errorf("%.60s: the error is about %q, want %q", attributes, got, want)
 		}
 	}
 }
@@ -80,6 +80,6 @@ func TestResolveFiles(t *testing.T) {
 		}
 	}
 	if _, err := ResolveFiles("g", gangWith(`files = ["missing"]`), resolve); !errors.As(err, new(*ParseError)) {
-		t.Errorf("a missing file gives %v, want an UnreadableError", err)
+		t.Errorf("a missing file gives %v, want a ParseError", err)
 	}
 }

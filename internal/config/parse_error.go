@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	// maxShown is the maximum number of errors printed for one input.
-	maxShown = 20
-	// maxShownLine is the maximum number of bytes printed from a source line.
-	maxShownLine = 160
+	// maxShownErrors is the maximum number of errors printed for one input.
+	maxShownErrors = 20
+	// maxShownLineBytes is the maximum number of bytes printed from a source line.
+	maxShownLineBytes = 160
 )
 
 // ParseError reports malformed or invalid input. The CLI exits with 2 for it, and the API responds with 400. Its
@@ -35,7 +35,7 @@ func (e *ParseError) Error() string {
 		if i > 0 {
 			b.WriteByte('\n')
 		}
-		if i == maxShown {
+		if i == maxShownErrors {
 			fmt.Fprintf(&b, "And %d more.\n", len(e.Diagnostics)-i)
 			break
 		}
@@ -44,10 +44,12 @@ func (e *ParseError) Error() string {
 	return strings.TrimRight(b.String(), "\n")
 }
 
-// secretAttribute also matches misspellings, which are errors themselves.
+// secretAttribute matches the names of attributes that hold secrets. It also matches misspellings, so that the error
+// about a misspelled name does not quote the secret.
 var secretAttribute = regexp.MustCompile(`(?i)secrets?[_-]?env|image[_-]?auth|password"?\s*[=:]`)
 
-// mayHoldSecrets searches the raw text, because input with syntax errors has no attributes to inspect.
+// mayHoldSecrets reports whether any source file may contain a secret. It searches the raw text, because input with
+// syntax errors has no attributes to inspect.
 func (e *ParseError) mayHoldSecrets() bool {
 	for _, file := range e.sources {
 		if file != nil && secretAttribute.Match(file.Bytes) {
@@ -113,10 +115,10 @@ func writeLine(b *strings.Builder, src []byte, at hcl.Range) {
 		lineEnd = from + i
 	}
 	to := min(max(at.End.Byte, from+1), max(lineEnd, from+1))
-	if from-lineStart > maxShownLine/2 {
-		lineStart = from - maxShownLine/2
+	if from-lineStart > maxShownLineBytes/2 {
+		lineStart = from - maxShownLineBytes/2
 	}
-	lineEnd = min(lineEnd, lineStart+maxShownLine)
+	lineEnd = min(lineEnd, lineStart+maxShownLineBytes)
 	to = min(to, max(lineEnd, from+1))
 
 	gutter := fmt.Sprintf("  %d | ", at.Start.Line)

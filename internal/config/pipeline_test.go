@@ -14,7 +14,7 @@ func stageBlock(name, attribute string) string {
 	return fmt.Sprintf("gang %q {\ntemplate = \"ddim\"\ngpus = 1\n%s\n}\n", name, attribute)
 }
 
-func TestPipelineAttributes(t *testing.T) {
+func TestParseGangs_ReadsPipelineAttributes(t *testing.T) {
 	src := stageBlock("last", `array = "1"
 		after = ["left", "old-3o0im9bc[2]"]
 		after_any = ["right"]
@@ -33,7 +33,7 @@ func TestPipelineAttributes(t *testing.T) {
 	}
 }
 
-func TestInvalidPipelinesAreLocated(t *testing.T) {
+func TestParseGangs_ReportsTheLineOfAnInvalidPipeline(t *testing.T) {
 	for _, c := range []struct {
 		src     string
 		line    int

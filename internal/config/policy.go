@@ -16,7 +16,8 @@ import (
 	"github.com/gangd/gangd/internal/policy"
 )
 
-// blockExtension holds the settings of a tier, tenant or organization block that are not the scheduler's.
+// blockExtension holds the settings of a tier, tenant or organization block that belong to package policy, and not to
+// the scheduler.
 type blockExtension struct {
 	attributes []attribute
 	blocks     []blockSchema
@@ -26,13 +27,13 @@ type blockExtension struct {
 
 // readRules reads a block's scheduler settings and, in an agent's configuration, its policy.
 func (r *rulesReader) readRules(b *hcl.Block, attributes []attribute) attrRanges {
-	var more blockExtension
+	var extension blockExtension
 	if r.extend != nil {
-		more = r.extend(b.Type, b.Labels[0])
+		extension = r.extend(b.Type, b.Labels[0])
 	}
-	found := r.in.read(b.Body, append(attributes, more.attributes...), more.blocks...)
-	if more.done != nil {
-		more.done(found)
+	found := r.reader.read(b.Body, append(attributes, extension.attributes...), extension.blocks...)
+	if extension.done != nil {
+		extension.done(found)
 	}
 	return found
 }
@@ -47,14 +48,14 @@ func (r *agentReader) policyOf(kind, name string) blockExtension {
 		var budget policy.Budget
 		return blockExtension{blocks: []blockSchema{r.budget(&budget)}, done: func(attrRanges) { putUnlessDefault(&rules.Organizations, name, budget, policy.Budget{}) }}
 	}
-	tenant := rules.Defaults
+	tenantLimits := rules.Defaults
 	return blockExtension{
-		attributes: slices.Concat(tenantPolicy(&tenant), imagePolicy(&tenant.Images), []attribute{tenantUser(&tenant.User)}),
-		blocks:     []blockSchema{r.budget(&tenant.Budget), r.videosOf(name)},
+		attributes: slices.Concat(tenantPolicy(&tenantLimits), imagePolicy(&tenantLimits.Images), []attribute{tenantUser(&tenantLimits.User)}),
+		blocks:     []blockSchema{r.budget(&tenantLimits.Budget), r.tenantVideosBlock(name)},
 		done: func(found attrRanges) {
-			r.referTiers(tenant.Tiers, found)
-			r.checkUniqueUser(tenant.User, found)
-			putUnlessDefault(&rules.Tenants, name, tenant, rules.Defaults)
+			r.checkTiersLater(tenantLimits.Tiers, found)
+			r.checkUniqueUser(tenantLimits.User, found)
+			putUnlessDefault(&rules.Tenants, name, tenantLimits, rules.Defaults)
 		},
 	}
 }
@@ -79,7 +80,7 @@ func (r *agentReader) tierPolicy(name string) blockExtension {
 			{name: "max_run", set: durationBetween(&tier.MaxRun, time.Second, maxDuration), def: "unlimited",
 				doc: "The highest `max_run` and `checkpoint.cost` that a gang may set. A gang's last checkpoint may take up to 15 minutes " +
 					"more."},
-			{name: "max_gpus", set: numberBetween(&tier.MaxGPUs, 1, maxCount), def: "unlimited",
+			{name: "max_gpus", set: intBetween(&tier.MaxGPUs, 1, maxCount), def: "unlimited",
 				doc: "The largest gang that the tier accepts, at its largest elastic size."},
 			{name: "idle_timeout", set: decode.Into(&tier.IdleTimeout, attrs.IdleTimeout), def: "unlimited",
 				doc: "Fails the tier's gangs when their GPUs have been [idle](../operate/monitoring.md#gpu-utilization) this long. It is at " +
@@ -97,7 +98,7 @@ func (r *agentReader) tierPolicy(name string) blockExtension {
 func (r *agentReader) tenantDefaults(b *hcl.Block) {
 	defaults := &r.agent.Policy.Defaults
 	found := r.read(b.Body, append(tenantPolicy(defaults), imagePolicy(&defaults.Images)...), r.budget(&defaults.Budget))
-	r.referTiers(defaults.Tiers, found)
+	r.checkTiersLater(defaults.Tiers, found)
 }
 
 func tenantPolicy(t *policy.Tenant) []attribute {
@@ -109,15 +110,15 @@ func tenantPolicy(t *policy.Tenant) []attribute {
 				"prompt that is submitted in a gang is neither moderated nor billed."},
 		{name: "models", set: decode.Into(&t.Models, allowlist), def: "all",
 			doc: "The models that the tenant may name, matched as `tiers` are. A gang that names no model needs only its template."},
-		{name: "submissions_per_minute", set: numberBetween(&t.SubmissionsPerMinute, 0, maxCount), def: "0",
+		{name: "submissions_per_minute", set: intBetween(&t.SubmissionsPerMinute, 0, maxCount), def: "0",
 			doc: "The maximum rate of accepted submissions and updates, which is also the burst size. A file counts once, and a failover " +
 				"resets the count. 0 is unlimited."},
 		{name: "idle_timeout", set: decode.Into(&t.IdleTimeout, attrs.IdleTimeout), def: "unlimited",
 			doc: "Fails the tenant's gangs when their GPUs have been [idle](../operate/monitoring.md#gpu-utilization) this long. It is " +
 				"at least `30s`. In a `tenant` block, `0s` lifts the limit of `tenant_defaults`, but not that of a tier."},
-		{name: "max_constraint_sets", set: numberBetween(&t.MaxConstraintSets, 1, maxCount), def: fmt.Sprintf("`%d`", policy.DefaultMaxConstraintSets),
+		{name: "max_constraint_sets", set: intBetween(&t.MaxConstraintSets, 1, maxCount), def: fmt.Sprintf("`%d`", policy.DefaultMaxConstraintSets),
 			doc: "The maximum number of different combinations of `constraints` and `volumes` among the tenant's unfinished gangs."},
-		{name: "max_cpu_per_gpu", set: numberBetween(&t.MaxCPUPerGPU, 0, maxCount), def: "0",
+		{name: "max_cpu_per_gpu", set: intBetween(&t.MaxCPUPerGPU, 0, maxCount), def: "0",
 			doc: "The MHz per GPU that a gang may request with `cpu` or `cores`. A core counts as the cluster's fastest, or as 3,000 MHz " +
 				"while there is no node. 0 is unlimited."},
 		{name: "max_memory_per_gpu", set: decode.Into(&t.MaxMemoryPerGPU, decode.MiB(attrs.MaxMemberMiB)), def: `"0MiB"`,
@@ -130,11 +131,12 @@ func tenantPolicy(t *policy.Tenant) []attribute {
 	}
 }
 
-// referTiers catches a mistyped tier, which would otherwise lock tenants out.
-func (r *agentReader) referTiers(patterns policy.Allowlist, found attrRanges) {
+// checkTiersLater checks, once the whole file is read, that each tier in an allowlist exists. A mistyped name would
+// otherwise keep tenants from using the tier.
+func (r *agentReader) checkTiersLater(patterns policy.Allowlist, found attrRanges) {
 	for _, pattern := range patterns {
 		if at, given := found.at["tiers"]; given && !strings.Contains(pattern, "*") {
-			r.referTier("tiers", pattern, at)
+			r.checkTierLater("tiers", pattern, at)
 		}
 	}
 }
@@ -163,8 +165,8 @@ func (r *agentReader) budget(into *policy.Budget) blockSchema {
 			r.read(b.Body, []attribute{
 				{name: "period", set: oneOf(&period, string(policy.Day), string(policy.Week), string(policy.Month)), def: `"month"`,
 					doc: "The calendar period, in UTC, after which the budget starts anew. A week begins on Monday."},
-				{name: "gpu_hours", set: fraction(&limit.GPUHours, least, most), def: "unlimited", doc: "The GPU time per period."},
-				{name: "cost", set: fraction(&limit.Cost, least, most), def: "unlimited",
+				{name: "gpu_hours", set: floatBetween(&limit.GPUHours, least, most), def: "unlimited", doc: "The GPU time per period."},
+				{name: "cost", set: floatBetween(&limit.Cost, least, most), def: "unlimited",
 					doc: "The cost per period. Only the nodes of a `pool` have a price."},
 				{name: "stop_running", set: boolean(&stop), def: "true",
 					doc: "Also stops running gangs, even non-preemptible ones, when the budget is used up. They get up to 15 minutes to " +

@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// loadPool puts rest on line 6, inside a valid pool block.
+// loadPool loads a configuration that has the text rest on line 6, inside a valid pool block.
 func loadPool(t *testing.T, rest string) (*Agent, error) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "agent.hcl")
@@ -23,7 +23,7 @@ func loadPool(t *testing.T, rest string) (*Agent, error) {
 	return LoadAgent(path)
 }
 
-func TestPoolBlocks(t *testing.T) {
+func TestPools_ReadsAllSettings(t *testing.T) {
 	a, err := loadPool(t, `min = 3
 		spot = true
 		memory = "2TiB"
@@ -49,7 +49,7 @@ func TestPoolBlocks(t *testing.T) {
 	}
 }
 
-func TestInvalidPoolsNameFileAndLine(t *testing.T) {
+func TestPools_ErrorsNameFileAndLine(t *testing.T) {
 	const required = "\ngpu = \"A100-40GB\"\nmax = 1\nhourly_price = 1"
 	for _, c := range []struct{ rest, line, mentions string }{
 		{"min = 5", "6", "max is 4"},

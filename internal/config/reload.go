@@ -21,8 +21,8 @@ const (
 	reloadable onChange = iota
 	// needsRestart keeps the old value, while the rest of the file is applied.
 	needsRestart
-	// rejectsReload is for settings that give reloadable ones their meaning, as the
-	// currency does for prices.
+	// rejectsReload makes the whole reload fail. It is for settings on which the meaning of reloadable settings
+	// depends, as prices depend on the currency.
 	rejectsReload
 )
 
@@ -34,7 +34,8 @@ const (
 	perAgent
 )
 
-// agentSetting maps a name in the configuration file to a field of Agent.
+// agentSetting maps a name in the configuration file to a field of Agent. The field is a path of Go field names,
+// which valueIn looks up by reflection.
 type agentSetting struct {
 	name, field string
 	onChange    onChange
@@ -160,8 +161,8 @@ func PlanReload(running, loaded *Agent) (Reload, error) {
 	return out, nil
 }
 
-// Digests returns a short hash of each setting on which agents should agree, by name.
-// Formatting and the order of organization, tenant and model blocks do not affect it.
+// Digests returns a short hash of each setting on which agents should agree, keyed by the setting's name. Formatting
+// and the order of organization, tenant and model blocks do not affect the hashes.
 func (a *Agent) Digests() (map[string]string, error) {
 	sorted := *a
 	sorted.Rules.Tenants = slices.SortedFunc(slices.Values(a.Rules.Tenants), func(a, b scheduler.Tenant) int { return cmp.Compare(a.Name, b.Name) })

@@ -11,7 +11,7 @@ import (
 )
 
 func TestReloadClassifiesEveryField(t *testing.T) {
-	// No agent file sets these directly.
+	// These fields need no entry, because no agent file sets them directly.
 	unseen := map[string]bool{"Rules.Levels": true, "Rules.Opening": true, "Rules.ConfirmsStarts": true, "Rules.Policy": true}
 	for _, s := range agentSettings {
 		unseen[s.field] = true
@@ -50,7 +50,7 @@ func agentWithBlocks(t *testing.T, blocks ...string) *Agent {
 	return a
 }
 
-func TestReloadKeepsSettingsThatNeedARestart(t *testing.T) {
+func TestPlanReload_KeepsSettingsThatNeedARestart(t *testing.T) {
 	const tenant = `tenant "a" { max_gpus = 8 }`
 	running := agentWithBlocks(t)
 	got, err := PlanReload(running, agentWithBlocks(t, tenant, `http { address = "127.0.0.1:1" }`))
@@ -62,7 +62,7 @@ func TestReloadKeepsSettingsThatNeedARestart(t *testing.T) {
 	}
 }
 
-func TestReloadRejectsChangesThatOthersDependOn(t *testing.T) {
+func TestPlanReload_RejectsChangesThatOtherSettingsDependOn(t *testing.T) {
 	running := &Agent{Videos: &Videos{Currency: "USD"}}
 	for name, loaded := range map[string]*Agent{
 		"videos block":    {},
@@ -70,12 +70,12 @@ func TestReloadRejectsChangesThatOthersDependOn(t *testing.T) {
 		"topology.levels": {Videos: running.Videos, Topology: Topology{Levels: []string{"rack"}}},
 	} {
 		if _, err := PlanReload(running, loaded); err == nil || !strings.Contains(err.Error(), name) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want an error that names the setting", name, err)
 		}
 	}
 }
 
-func TestDigestsCoverOnlyWhatAgentsMustShare(t *testing.T) {
+func TestDigests_CoverOnlyWhatAgentsMustShare(t *testing.T) {
 	digests := func(blocks ...string) map[string]string {
 		out, err := agentWithBlocks(t, blocks...).Digests()
 		if err != nil {
@@ -85,7 +85,7 @@ func TestDigestsCoverOnlyWhatAgentsMustShare(t *testing.T) {
 	}
 	const a, b = `tenant "a" {}`, `tenant "b" {}`
 	if !maps.Equal(digests(a, b), digests(b, `name = "other"`, `consul { token = "x" }`, `nomad { token = "x" }`, a)) {
-		t.Error("equivalent configurations differ")
+		t.Error("equivalent configurations have different digests")
 	}
 	if digests(a)["tenant"] == digests(`tenant "a" { weight = 2 }`)["tenant"] {
 		t.Error("the digest ignores a weight")

@@ -10,11 +10,11 @@ func TestRemovedSettings_InEveryFormatThatHadThem(t *testing.T) {
 	const tier = "tier \"production\" {\n  restart_unfenced = false\n}\n"
 	const blob = `blob { url = "mem://" }`
 	_, scenario := ParseScenario("user.hcl", []byte(tier+oneNodeCluster))
-	_, directory := LoadAgent(files(t, map[string]string{"base.hcl": blob, "user.hcl": tier}))
+	_, directory := LoadAgent(writeFiles(t, map[string]string{"base.hcl": blob, "user.hcl": tier}))
 	_, dev := LoadDevAgent(devFiles(t, tier)...)
 	for name, err := range map[string]error{"scenario": scenario, "directory": directory, "gangd dev": dev} {
 		if !isParseError(err) {
-			t.Fatalf("%s: got %v, want an UnreadableError", name, err)
+			t.Fatalf("%s: got %v, want a ParseError", name, err)
 		}
 		for _, part := range []string{"user.hcl:2: Removed setting", `lost_writer_wait = "1h"`} {
 			if !strings.Contains(err.Error(), part) {

@@ -19,7 +19,7 @@ func (r *agentReader) requiredCheck(b *hcl.Block) {
 			doc: "The events after which GPUs must pass: `join` of a new node or a replaced GPU, recovery from a `fault` that was fatal " +
 				"to running work, and the end of a `quarantine`. When you enable `join`, all GPUs without a lane count as new. Removing " +
 				"an event releases the GPUs that it held, unchecked."},
-		{name: "template", set: nameOf(&c.Template), def: `"gangd-check"`, doc: "The template that runs the check."},
+		{name: "template", set: nonEmptyText(&c.Template), def: `"gangd-check"`, doc: "The template that runs the check."},
 		{name: "interval", set: timeout(&c.Interval), def: `"10m"`,
 			doc: "The longest delay before a failed check repeats. The delay doubles from 15 seconds."},
 	})

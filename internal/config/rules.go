@@ -28,12 +28,12 @@ func BuiltInTiers() []scheduler.Tier {
 
 // rulesReader decodes the scheduler's tiers, tenants and models. Agents and scenarios share this schema.
 type rulesReader struct {
-	in    *bodyReader
-	rules *scheduler.Config
+	reader *bodyReader
+	rules  *scheduler.Config
 	// extend returns the further settings of a named block. It may be nil.
 	extend func(kind, name string) blockExtension
-	// named holds the position of each declared name, by kind and name.
-	named map[string]map[string]hcl.Range
+	// declared holds the position of each declared name. It is keyed by the kind of name, such as "tier", and then by the name.
+	declared map[string]map[string]hcl.Range
 	// deferred holds the checks that need the whole file.
 	deferred []func()
 }
@@ -44,7 +44,7 @@ func newRulesReader(in *bodyReader, rules *scheduler.Config) rulesReader {
 	rules.FloodLimit = 5 * time.Minute
 	rules.Reclaim = scheduler.ReclaimCheckpointed
 	rules.Consolidate = true
-	return rulesReader{in: in, rules: rules, named: map[string]map[string]hcl.Range{}}
+	return rulesReader{reader: in, rules: rules, declared: map[string]map[string]hcl.Range{}}
 }
 
 // ruleBlocks returns the schemas of the blocks that configure the scheduler.
@@ -95,7 +95,7 @@ func (r *rulesReader) tier(b *hcl.Block) {
 	known := r.knowsTier(name)
 	t := r.tierNamed(name)
 	found := r.readRules(b, []attribute{
-		{name: "priority", required: !known, set: numberBetween(&t.Priority, 0, maxCount), def: "300 for `interactive`, 200 for `production`, 100 for `background`",
+		{name: "priority", required: !known, set: intBetween(&t.Priority, 0, maxCount), def: "300 for `interactive`, 200 for `production`, 100 for `background`",
 			doc: "Tiers with a higher priority are served first. A new tier must set it."},
 		{name: "preempts", set: texts(&t.Preempts), def: "for a built-in tier, the built-in tiers below it",
 			doc: "The tiers whose gangs this tier may [preempt](../start/tiers.md)."},
@@ -103,7 +103,7 @@ func (r *rulesReader) tier(b *hcl.Block) {
 			doc: "The time that gangs preempted by this tier get to save to their nodes' disks. The default stretches to twice the " +
 				"victim's save time, up to 15 minutes, if a hard stop would lose at least twice the save time, or the victim's last " +
 				"attempt was lost. A value that you set is fixed. `target_wait` shortens either."},
-		{name: "min_share", set: fraction(&t.MinShare, 0, 1), def: "0.05 for `background`, otherwise 0",
+		{name: "min_share", set: floatBetween(&t.MinShare, 0, 1), def: "0.05 for `background`, otherwise 0",
 			doc: "The fraction of the healthy GPUs that the tier gets over time while it has demand, although higher tiers are waiting. " +
 				"Guarantees come first. Unused share adds up to credit, which starts a wider gang and protects it for up to 15 minutes. " +
 				"It preempts nothing, so the tier waits for running gangs to end. " +
@@ -135,7 +135,7 @@ func (r *rulesReader) tier(b *hcl.Block) {
 	}
 	if at, given := found.at["preempts"]; given {
 		for _, other := range t.Preempts {
-			r.referTier("preempts", other, at)
+			r.checkTierLater("preempts", other, at)
 		}
 	}
 }
@@ -146,33 +146,33 @@ func (r *rulesReader) tenant(b *hcl.Block) {
 		return
 	}
 	found := r.readRules(b, []attribute{
-		{name: "organization", set: nameOf(&t.Organization),
+		{name: "organization", set: nonEmptyText(&t.Organization),
 			doc: "The name of an `organization` block. A tenant without one competes as an organization of its own."},
 		{name: "weight", set: factor(&t.Weight), def: "1", doc: "The tenant's fair-share weight, within its organization if it has one."},
-		{name: "guaranteed", set: numberBetween(&t.Guaranteed, 0, maxCount), def: "0",
+		{name: "guaranteed", set: intBetween(&t.Guaranteed, 0, maxCount), def: "0",
 			doc: "The number of GPUs that the tenant can reclaim from others by preemption. A gang that borrows any GPU beyond " +
 				"its owner's guarantee can be reclaimed whole. A guarantee does not protect a tenant's gangs from its own higher tiers. " +
 				"It cannot reclaim from a higher tier, or from a gang with `preemptible = false`. All guarantees shrink in proportion " +
 				"while their sum exceeds the healthy GPUs."},
-		{name: "max_gpus", set: numberBetween(&t.MaxGPUs, 1, maxCount), def: "unlimited",
+		{name: "max_gpus", set: intBetween(&t.MaxGPUs, 1, maxCount), def: "unlimited",
 			doc: "The quota of GPUs that the tenant's gangs use at once. Further gangs wait with the code `quota`, unless they can " +
 				"preempt the tenant's own gangs of a lower tier."},
 	})
 	r.rules.Tenants = append(r.rules.Tenants, t)
 	if t.Organization != "" {
-		r.referOrganization(t.Organization, found.at["organization"])
+		r.checkOrganizationLater(t.Organization, found.at["organization"])
 	}
 }
 
 func (r *rulesReader) fairness(b *hcl.Block) {
 	reclaim := string(r.rules.Reclaim)
-	r.in.read(b.Body, []attribute{
+	r.reader.read(b.Body, []attribute{
 		{name: "half_life", set: duration(&r.rules.HalfLife), def: `"1h"`,
 			doc: "The time after which past usage counts half. With `0s`, only current usage counts, and wide gangs do not take turns."},
 		{name: "flood_limit", set: duration(&r.rules.FloodLimit), def: `"5m"`,
 			doc: "How long one tenant's backlog may block other tenants in a lower tier that has no `min_share`. `0s` disables the " +
 				"limit. It preempts nothing, so the lower tier still waits for running gangs to end."},
-		{name: "preemption_plans_per_minute", set: numberBetween(&r.rules.PlansPerMinute, 0, maxCount), def: "0",
+		{name: "preemption_plans_per_minute", set: intBetween(&r.rules.PlansPerMinute, 0, maxCount), def: "0",
 			doc: "The maximum number of preemptions that may begin per minute. 0 is unlimited."},
 		{name: "reclaim", set: oneOf(&reclaim, string(scheduler.ReclaimCheckpointed), string(scheduler.ReclaimCheckpointable), "none"), def: `"checkpointed"`,
 			doc: "The gangs that fair share may preempt for another tenant of their tier: those that have saved a checkpoint or are " +
@@ -196,12 +196,12 @@ func (r *rulesReader) model(b *hcl.Block) {
 	if !r.declareName("model", m.Name, b.LabelRanges[0]) {
 		return
 	}
-	r.in.read(b.Body, []attribute{
+	r.reader.read(b.Body, []attribute{
 		{name: "load", set: duration(&m.Load), def: "learned", doc: "The time to load the weights onto the GPUs."},
 		{name: "wake", set: duration(&m.Wake), def: "learned, and until then a tenth of `load`",
 			doc: "The time to move [parked](../guides/models.md#parking) weights from host RAM to the GPUs. A value above `load` counts " +
 				"as `load`."},
-		{name: "min_warm", set: numberBetween(&m.MinWarm, 0, maxCount), def: "0",
+		{name: "min_warm", set: intBetween(&m.MinWarm, 0, maxCount), def: "0",
 			doc: "The number of this model's lanes that outlast `start.lane_idle`, and that other models evict only as a last resort. " +
 				"gangd opens the missing ones once a gang of the model has succeeded."},
 		{name: "speed", set: decode.Into(&m.Speed, decode.Map(multiplier, `{ "A100-80GB" = 0.4 }`)), def: "1 on every GPU",
@@ -213,7 +213,7 @@ func (r *rulesReader) model(b *hcl.Block) {
 
 // errorf records an error about a field.
 func (r *rulesReader) errorf(field string, at hcl.Range, format string, args ...any) {
-	r.in.diags = append(r.in.diags, newDiagnostic(field, at, "Invalid "+field, fmt.Sprintf(format, args...)))
+	r.reader.diags = append(r.reader.diags, newDiagnostic(field, at, "Invalid "+field, fmt.Sprintf(format, args...)))
 }
 
 // declareName registers a name of the given kind. If the name is invalid or a duplicate, it records an error and returns false.
@@ -222,15 +222,15 @@ func (r *rulesReader) declareName(kind, name string, at hcl.Range) bool {
 		r.errorf(kind, at, "Invalid name %q: use up to %d letters, digits, '.', '_', '-' and '/'.", name, gang.MaxLabelLen)
 		return false
 	}
-	if first, taken := r.named[kind][name]; taken {
-		r.in.diags = append(r.in.diags, newDiagnostic(kind, at, "Duplicate "+kind,
+	if first, taken := r.declared[kind][name]; taken {
+		r.reader.diags = append(r.reader.diags, newDiagnostic(kind, at, "Duplicate "+kind,
 			fmt.Sprintf("%q is already declared as a %s at %s:%d.", name, kind, first.Filename, first.Start.Line)))
 		return false
 	}
-	if r.named[kind] == nil {
-		r.named[kind] = map[string]hcl.Range{}
+	if r.declared[kind] == nil {
+		r.declared[kind] = map[string]hcl.Range{}
 	}
-	r.named[kind][name] = at
+	r.declared[kind][name] = at
 	return true
 }
 
@@ -239,8 +239,8 @@ func (r *rulesReader) knowsTier(name string) bool {
 	return slices.ContainsFunc(r.rules.Tiers, func(t scheduler.Tier) bool { return t.Name == name })
 }
 
-// referTier checks, once the whole file is read, that the named tier exists.
-func (r *rulesReader) referTier(field, name string, at hcl.Range) {
+// checkTierLater checks, once the whole file is read, that the named tier exists.
+func (r *rulesReader) checkTierLater(field, name string, at hcl.Range) {
 	r.deferred = append(r.deferred, func() {
 		if !r.knowsTier(name) {
 			var names []string

@@ -64,7 +64,7 @@ func TestFairness_RejectsInvalidFloodLimit(t *testing.T) {
 	for _, value := range []string{`"-1s"`, `"soon"`, `5`} {
 		_, err := ParseScenario("s.hcl", []byte(oneNodeCluster+"fairness { flood_limit = "+value+" }"))
 		if err == nil || !strings.Contains(err.Error(), "Invalid flood_limit") {
-			t.Errorf("%s: %v", value, err)
+			t.Errorf("%s: got %v, want an error about flood_limit", value, err)
 		}
 	}
 }

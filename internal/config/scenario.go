@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// Limits of a scenario.
+// These constants limit the size of a scenario.
 const (
 	maxNodes = 20_000
 	maxGangs = 200_000
@@ -95,7 +95,7 @@ type Exit struct {
 // EventKind is the type of a scenario event.
 type EventKind string
 
-// The kinds of events.
+// These are the kinds of scenario events.
 const (
 	NodeDown   EventKind = "node_down"
 	NodeUp     EventKind = "node_up"
@@ -117,7 +117,7 @@ type ScenarioEvent struct {
 	Gang gang.ID
 	// Notice is the time until a spot node is gone.
 	Notice time.Duration
-	// Factor is how much longer members take on a slow node.
+	// Factor is how many times longer members take on a slow node.
 	Factor float64
 	Line   int
 }
@@ -130,7 +130,7 @@ func ParseScenario(filename string, src []byte) (*Scenario, error) {
 		return nil, newParseError(diags, sources)
 	}
 	r := newScenarioReader()
-	r.file(file.Body)
+	r.readTopLevel(file.Body)
 	if err := newParseError(append(r.diags, r.refusals...), sources); err != nil {
 		return nil, err
 	}
@@ -144,10 +144,10 @@ type scenarioReader struct {
 	scenario *Scenario
 	// levelsInvalid is set if the levels could not be decoded, so that level names cannot be validated.
 	levelsInvalid bool
-	// templates holds the template of each gang block, by line. Only parking uses them.
+	// templates maps the line of each gang block to its template. Only parking uses the templates.
 	templates map[int]string
 	storage   storageRates
-	// checkpointMiB holds the checkpoint sizes of the gang blocks, by line.
+	// checkpointMiB maps the line of each gang block to its checkpoint size.
 	checkpointMiB map[int]int
 }
 
@@ -160,13 +160,13 @@ func newScenarioReader() *scenarioReader {
 	return r
 }
 
-func (r *scenarioReader) file(body hcl.Body) {
-	clustered := false
+func (r *scenarioReader) readTopLevel(body hcl.Body) {
+	hasCluster := false
 	r.read(body, nil, slices.Concat(
 		[]blockSchema{{kind: "cluster",
 			doc: "Declares the fixed nodes. It is required unless the scenario has a `pool`.",
 			read: func(b *hcl.Block) {
-				clustered = true
+				hasCluster = true
 				r.cluster(b)
 			}}},
 		r.ruleBlocks(),
@@ -183,7 +183,7 @@ func (r *scenarioReader) file(body hcl.Body) {
 					"Simulated downloads do not slow running gangs, and versions share no files."},
 			{kind: "checkpoints", read: r.checkpoints,
 				doc: "Sets the bandwidths for gangs that have a `checkpoint_size`. Each gang gets all of it, however many save at once."},
-			{kind: "gang", label: "name", read: r.arrival,
+			{kind: "gang", label: "name", read: r.gangBlock,
 				doc: "Submits a gang, or a series of them. The scheduler sees only its `estimate`, which defaults to `duration`. A gang " +
 					"without a `model` starts at once. One with a `checkpoint` block saves when it is asked to stop, but periodically only " +
 					"if it sets `every` or `checkpoint_size`. The simulation uses only `every`, `cost`, `restore` and `layout` of that block."},
@@ -191,7 +191,7 @@ func (r *scenarioReader) file(body hcl.Body) {
 				doc: "Changes a node, a GPU or a gang at a given time. Arrivals and events of the same moment happen in the order of their " +
 					"lines."},
 		})...)
-	if !clustered && len(r.scenario.Capacity.Pools) == 0 && !r.diags.HasErrors() {
+	if !hasCluster && len(r.scenario.Capacity.Pools) == 0 && !r.diags.HasErrors() {
 		r.diags = append(r.diags, newDiagnostic("cluster", body.MissingItemRange(), "Missing cluster block",
 			`A scenario requires a cluster, such as cluster { node "n" { count = 2 } }.`))
 	}
@@ -212,14 +212,14 @@ func (r *scenarioReader) declareNumbered(kind, name string, count int, at hcl.Ra
 
 func numbered(name string, i int) string { return fmt.Sprintf("%s-%d", name, i) }
 
-// refer checks, once the whole file is read, that a name of the given kind was declared.
-func (r *scenarioReader) refer(kind, name string, at hcl.Range) {
+// checkDeclaredLater checks, once the whole file is read, that a name of the given kind was declared.
+func (r *scenarioReader) checkDeclaredLater(kind, name string, at hcl.Range) {
 	r.deferred = append(r.deferred, func() {
-		if _, known := r.named[kind][name]; known {
+		if _, known := r.declared[kind][name]; known {
 			return
 		}
 		hint := "."
-		if _, counted := r.named[kind][numbered(name, 0)]; counted {
+		if _, counted := r.declared[kind][numbered(name, 0)]; counted {
 			hint = fmt.Sprintf(": with count, names are numbered, such as %q.", numbered(name, 0))
 		}
 		r.errorf(kind, at, "Unknown %s %q%s", kind, name, hint)

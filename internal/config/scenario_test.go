@@ -116,7 +116,7 @@ func readScenario(t *testing.T, src string) *Scenario {
 	return s
 }
 
-func TestScenario(t *testing.T) {
+func TestParseScenario_ReadsRulesGangsAndEvents(t *testing.T) {
 	s := readScenario(t, strings.Replace(fullScenario, "ignored-on-purpose", `"ddim"`, 1))
 	tiers := BuiltInTiers()
 	tiers[2].MinShare = 0.25
@@ -157,7 +157,7 @@ func TestScenario(t *testing.T) {
 	}
 }
 
-func TestNodesOfAScenario(t *testing.T) {
+func TestParseScenario_ReadsNodes(t *testing.T) {
 	s := readScenario(t, strings.Replace(fullScenario, "ignored-on-purpose", `"ddim"`, 1))
 	var places []string
 	for _, n := range s.Nodes {
@@ -165,7 +165,7 @@ func TestNodesOfAScenario(t *testing.T) {
 	}
 	want := []string{"n-0 n-s0/n-l0", "n-1 n-s0/n-l0", "n-2 n-s0/n-l1", "n-3 n-s0/n-l1", "n-4 n-s1/n-l2", "s (none)/l9"}
 	if !slices.Equal(places, want) {
-		t.Errorf("%q, want %q", places, want)
+		t.Errorf("the nodes and their domains are %q, want %q", places, want)
 	}
 	n := cluster.New(s.Rules.Levels)
 	for _, spec := range s.Nodes {
@@ -175,7 +175,7 @@ func TestNodesOfAScenario(t *testing.T) {
 	}
 	islands := n.Node("n-1").Islands()
 	if want := []cluster.Mask{cluster.MaskOf([]int{0, 2}), cluster.MaskOf([]int{1}), cluster.MaskOf([]int{3})}; !slices.Equal(islands, want) {
-		t.Errorf("islands %v, want %v: a GPU that no island has is alone", islands, want)
+		t.Errorf("islands %v, want %v: an unlisted GPU must form its own island", islands, want)
 	}
 	if last := n.Node("s"); last.Usable().Count() != 8 || last.Model != "L40S-48GB" || last.MemoryMiB != 48<<10 || !last.Spot || len(last.Spec.Warm) != 1 {
 		t.Errorf("node s is %+v", last.Spec)
@@ -183,17 +183,17 @@ func TestNodesOfAScenario(t *testing.T) {
 }
 
 // The defaults are the documented ones.
-func TestDefaultsOfAScenario(t *testing.T) {
+func TestParseScenario_AppliesDefaults(t *testing.T) {
 	s := readScenario(t, "cluster {\n node \"n\" {}\n}\ngang \"a\" {\n gpus = 8\n duration = \"60s\"\n}\n")
 	if got := s.Rules; !reflect.DeepEqual(got, scheduler.Config{Levels: []string{"leaf"}, Tiers: BuiltInTiers(), HalfLife: time.Hour, FloodLimit: 5 * time.Minute,
 		Reclaim: scheduler.ReclaimCheckpointed, Consolidate: true}) {
-		t.Errorf("rules %+v", got)
+		t.Errorf("the rules are %+v, want the defaults", got)
 	}
 	if n := s.Nodes[0]; n.ID != "n" || len(n.GPUs) != 8 || n.GPUs[7].Model != "H100-80GB" || n.GPUs[7].MemoryMiB != 80<<10 || n.GPUs[0].Island != n.GPUs[7].Island {
-		t.Errorf("node %+v", n)
+		t.Errorf("the node is %+v, want the defaults", n)
 	}
 	if g := s.Gangs[0]; g.Spec.Estimate != time.Minute || g.Spec.Pinned || g.Spec.InfraRetries != 3 || g.Spec.Checkpoint != nil || g.ID != "a" {
-		t.Errorf("gang %+v %+v", g, g.Spec)
+		t.Errorf("the gang is %+v with spec %+v, want the defaults", g, g.Spec)
 	}
 }
 
@@ -207,7 +207,7 @@ func FuzzParseScenario(f *testing.F) {
 		s, err := ParseScenario("input", src)
 		if err != nil {
 			if !isParseError(err) || err.Error() == "" {
-				t.Fatalf("not an UnreadableError that can be shown: %v", err)
+				t.Fatalf("got %v, want a ParseError with a message", err)
 			}
 			return
 		}
@@ -237,12 +237,12 @@ func TestEngineRules_DeclaresEveryTenant(t *testing.T) {
 	}
 	rules := s.EngineRules()
 	if len(rules.Tenants) != 1000 || rules.Tenants[0].Weight != 2 || rules.Tenants[999] != (scheduler.Tenant{Name: "t999", Weight: 1}) || len(s.Rules.Tenants) != 1 {
-		t.Errorf("%d tenants are named of 1000, and %d have a block", len(rules.Tenants), len(s.Rules.Tenants))
+		t.Errorf("EngineRules has %d tenants and the scenario's rules have %d, want 1000 and 1", len(rules.Tenants), len(s.Rules.Tenants))
 	}
 }
 
 // Code that lists tiers relies on their order in the rules.
-func TestTiersAreInTheOrderOfTheirPriority(t *testing.T) {
+func TestParseScenario_SortsTiersByPriority(t *testing.T) {
 	s := readScenario(t, `
 tier "late" {
   priority = 150
@@ -262,7 +262,7 @@ cluster {
 		names = append(names, tier.Name)
 	}
 	if got := strings.Join(names, " "); got != "gold interactive background production late" {
-		t.Errorf("the tiers are %s", got)
+		t.Errorf("the tiers are %s, want them sorted by priority, highest first", got)
 	}
 }
 

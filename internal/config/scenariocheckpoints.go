@@ -10,15 +10,15 @@ import (
 )
 
 // storageRates are the bandwidths at which a simulated gang's checkpoints move, in Mbit/s.
-type storageRates struct{ disk, store int }
+type storageRates struct{ diskMbit, storeMbit int }
 
-var defaultStorageRates = storageRates{disk: 24_000, store: 4_000}
+var defaultStorageRates = storageRates{diskMbit: 24_000, storeMbit: 4_000}
 
 func (r *scenarioReader) checkpoints(b *hcl.Block) {
 	r.read(b.Body, []attribute{
-		{name: "disk_mbit", set: numberBetween(&r.storage.disk, minBandwidthMbit, maxBandwidthMbit), def: "24000",
+		{name: "disk_mbit", set: intBetween(&r.storage.diskMbit, minBandwidthMbit, maxBandwidthMbit), def: "24000",
 			doc: "The bandwidth at which a gang writes to and reads from its nodes' disks, all members together, in Mbit/s."},
-		{name: "store_mbit", set: numberBetween(&r.storage.store, minBandwidthMbit, maxBandwidthMbit), def: "4000",
+		{name: "store_mbit", set: intBetween(&r.storage.storeMbit, minBandwidthMbit, maxBandwidthMbit), def: "4000",
 			doc: "The bandwidth at which a gang uploads to and downloads from the blob store, in Mbit/s."},
 	})
 }
@@ -31,8 +31,8 @@ func (r *scenarioReader) applyCheckpointSizes() {
 		if mib == 0 {
 			continue
 		}
-		disk := transferTime(mib, r.storage.disk)
-		g.Upload = transferTime(mib, r.storage.store)
+		disk := transferTime(mib, r.storage.diskMbit)
+		g.Upload = transferTime(mib, r.storage.storeMbit)
 		c := *g.Spec.Checkpoint
 		c.Cost += disk
 		c.Restore += disk

@@ -23,11 +23,11 @@ func (r *scenarioReader) cluster(b *hcl.Block) {
 			{name: "levels", def: `["leaf"]`,
 				doc: "The names of 1 to 8 network levels above the node, widest first.",
 				set: func(v any) error {
-					err := decode.Into(&rules.Levels, levels)(v)
+					err := decode.Into(&rules.Levels, levelNames)(v)
 					r.levelsInvalid = err != nil
 					return err
 				}},
-			{name: "require", set: nameOf(&rules.Require), def: "`datacenter` if that is a level, otherwise `none`",
+			{name: "require", set: nonEmptyText(&rules.Require), def: "`datacenter` if that is a level, otherwise `none`",
 				doc: "The `topology.require` of gangs that set none."},
 		},
 		blockSchema{kind: "node", label: "name", read: r.node,
@@ -50,8 +50,8 @@ type nodeBlock struct {
 	capacity  cluster.Room
 	islands   [][]int
 	numaNodes int
-	at        map[string]string // domain by level
-	fanout    map[string]int    // number of children per domain, by level
+	at        map[string]string // maps each level to the node's domain
+	fanout    map[string]int    // maps each level to the number of children in each of its domains
 	spot      bool
 	warm      []string
 }
@@ -59,16 +59,16 @@ type nodeBlock struct {
 func (r *scenarioReader) node(b *hcl.Block) {
 	n := nodeBlock{name: b.Labels[0], gpus: 8, numaNodes: 1, model: "H100-80GB", memoryMiB: 80 << 10}
 	found := r.read(b.Body, []attribute{
-		{name: "count", set: numberBetween(&n.count, 1, maxNodes), def: "one node with the block's name",
+		{name: "count", set: intBetween(&n.count, 1, maxNodes), def: "one node with the block's name",
 			doc: "The number of nodes, which are named `NAME-0`, `NAME-1` and so on."},
-		{name: "gpus", set: numberBetween(&n.gpus, 1, cluster.MaxGPUsPerNode), def: "8", doc: "The number of GPUs in the node."},
-		{name: "gpu", set: nameOf(&n.model), def: `"H100-80GB"`, doc: "The GPU model."},
+		{name: "gpus", set: intBetween(&n.gpus, 1, cluster.MaxGPUsPerNode), def: "8", doc: "The number of GPUs in the node."},
+		{name: "gpu", set: nonEmptyText(&n.model), def: `"H100-80GB"`, doc: "The GPU model."},
 		{name: "gpu_memory", set: size(&n.memoryMiB), def: `"80GiB"`, doc: "The memory of each GPU."},
 		nodeCPU(&n.capacity), nodeMemory(&n.capacity),
 		{name: "nvlink", set: decode.Into(&n.islands, islands), def: "one island",
 			doc: "The NVLink islands, as lists of GPU indexes, such as `[[0, 1], [2, 3]]`. A GPU that is not listed is an island of its " +
 				"own."},
-		{name: "numa_nodes", set: numberBetween(&n.numaNodes, 1, cluster.MaxGPUsPerNode), def: "1",
+		{name: "numa_nodes", set: intBetween(&n.numaNodes, 1, cluster.MaxGPUsPerNode), def: "1",
 			doc: "The number of NUMA nodes, among which the GPUs are split evenly."},
 		{name: "at", set: decode.Into(&n.at, domains), doc: "The node's domain at each level, such as `{ leaf = \"l0\" }`."},
 		{name: "fanout", set: decode.Into(&n.fanout, fanout),
@@ -142,8 +142,8 @@ func (n nodeBlock) domains(i int, levels []string) []string {
 	out := make([]string, len(levels))
 	for l := len(levels) - 1; l >= 0; l-- {
 		out[l] = defaultDomain
-		if parts := n.fanout[levels[l]]; parts > 0 {
-			i /= parts
+		if children := n.fanout[levels[l]]; children > 0 {
+			i /= children
 			out[l] = fmt.Sprintf("%s-%s%d", n.name, levels[l][:1], i)
 		}
 		if name, given := n.at[levels[l]]; given {

@@ -37,9 +37,9 @@ func (r *scenarioReader) event(b *hcl.Block) {
 		{name: "at", required: true, set: duration(&e.At), doc: "The time of the event, from the start of the simulation."},
 		{name: "kind", required: true, set: oneOf(&kind, kinds...),
 			doc: "What happens. `node_down` is a confirmed loss, so gangs restart without waiting for `lost_after`."},
-		{name: "node", set: nameOf(&e.Node), doc: "The node concerned, which every kind but `cancel` requires."},
-		{name: "gpu", set: numberBetween(&e.GPU, 0, maxCount), doc: "The index of the GPU, for `gpu_bad` and `gpu_ok`."},
-		{name: "gang", set: nameOf(&id), doc: "The gang to cancel, for `cancel`."},
+		{name: "node", set: nonEmptyText(&e.Node), doc: "The node concerned, which every kind but `cancel` requires."},
+		{name: "gpu", set: intBetween(&e.GPU, 0, maxCount), doc: "The index of the GPU, for `gpu_bad` and `gpu_ok`."},
+		{name: "gang", set: nonEmptyText(&id), doc: "The gang to cancel, for `cancel`."},
 		{name: "notice", set: duration(&e.Notice), doc: "The time until the node is gone, for `spot_notice`."},
 		{name: "factor", set: factor(&e.Factor), doc: "How many times longer members take on the node, for `slow`."},
 	})
@@ -47,10 +47,10 @@ func (r *scenarioReader) event(b *hcl.Block) {
 	e.Gang = gang.ID(id)
 	r.checkEventAttributes(e.Kind, found, b.DefRange)
 	if e.Node != "" {
-		r.refer("node", e.Node, found.at["node"])
+		r.checkDeclaredLater("node", e.Node, found.at["node"])
 	}
 	if id != "" {
-		r.refer("gang", id, found.at["gang"])
+		r.checkDeclaredLater("gang", id, found.at["gang"])
 	}
 	if at, given := found.at["gpu"]; given && !found.invalid["gpu"] {
 		r.deferred = append(r.deferred, func() { r.checkGPU(e, at) })
@@ -59,7 +59,7 @@ func (r *scenarioReader) event(b *hcl.Block) {
 }
 
 // checkEventAttributes reports an event's missing attributes, and those that do not apply to its kind.
-func (r *scenarioReader) checkEventAttributes(kind EventKind, found attrRanges, whole hcl.Range) {
+func (r *scenarioReader) checkEventAttributes(kind EventKind, found attrRanges, blockRange hcl.Range) {
 	for _, k := range eventKinds {
 		if k.kind != kind {
 			continue
@@ -68,7 +68,7 @@ func (r *scenarioReader) checkEventAttributes(kind EventKind, found attrRanges, 
 			at, given := found.at[name]
 			switch needed := slices.Contains(k.needs, name); {
 			case needed && !given:
-				r.diags = append(r.diags, newDiagnostic(name, whole, "Missing "+name,
+				r.diags = append(r.diags, newDiagnostic(name, blockRange, "Missing "+name,
 					fmt.Sprintf("An event of kind %q needs %s.", kind, strings.Join(k.needs, " and "))))
 			case !needed && given:
 				r.errorf(name, at, "%s does not apply to an event of kind %q.", name, kind)

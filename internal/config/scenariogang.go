@@ -13,20 +13,20 @@ import (
 	"github.com/gangd/gangd/internal/gang/gpumodel"
 )
 
-// arrival reads a gang block, which submits one gang or a series of them.
-func (r *scenarioReader) arrival(b *hcl.Block) {
+// gangBlock reads a gang block, which submits one gang or a series of them.
+func (r *scenarioReader) gangBlock(b *hcl.Block) {
 	spec := newSpec(DefaultTenant)
 	spec.Name = b.Labels[0]
 	g := ScenarioGang{ID: gang.ID(spec.Name), Spec: &spec, Line: b.DefRange.Start.Line}
 	count := 1
 	every := time.Duration(0)
-	var exits attrRanges
+	var exitRanges attrRanges
 	draft := attrs.Draft{Spec: &spec}
-	rows := slices.DeleteFunc(draft.Attributes(), func(a attrs.Attribute) bool { return !a.Scenario })
+	gangAttributes := slices.DeleteFunc(draft.Attributes(), func(a attrs.Attribute) bool { return !a.Scenario })
 	unestimated := false
 	checkpointMiB := 0
-	found := r.readTable(b.Body, rows, []attribute{
-		{name: "count", set: numberBetween(&count, 1, maxGangs), def: "1",
+	found := r.readGangBody(b.Body, gangAttributes, []attribute{
+		{name: "count", set: intBetween(&count, 1, maxGangs), def: "1",
 			doc: "The number of gangs. If there are several, they are named `NAME-0`, `NAME-1` and so on. A scenario can have 200,000 " +
 				"gangs."},
 		{name: "every", set: duration(&every), def: `"0s"`, doc: "The time between their arrivals."},
@@ -41,7 +41,7 @@ func (r *scenarioReader) arrival(b *hcl.Block) {
 				}
 				return duration(&spec.Estimate)(v)
 			}},
-		{name: "cpu", set: numberBetween(&spec.MemberNeed.CPUMHz, 1, maxCount), def: "none", doc: "The CPU of each member, in MHz."},
+		{name: "cpu", set: intBetween(&spec.MemberNeed.CPUMHz, 1, maxCount), def: "none", doc: "The CPU of each member, in MHz."},
 		{name: "memory", set: decode.Into(&spec.MemberNeed.MemoryMiB, decode.MiB(attrs.MaxMemberMiB)), def: "none",
 			doc: "The host memory of each member. Like `cpu`, it limits placement and counts toward fair share on nodes that declare theirs."},
 		{name: "deadline", set: durationBetween(&g.Deadline, time.Millisecond, maxDuration), def: "none",
@@ -57,8 +57,8 @@ func (r *scenarioReader) arrival(b *hcl.Block) {
 				"template with the nodes' `warm` models."},
 		{name: "params", set: ignored, doc: "Ignored, so that a block can be copied from a gang file."},
 		{name: "reuse", set: ignored, doc: "Ignored, so that a block can be copied from a gang file."},
-	}, blockSchema{kind: "exit", read: func(b *hcl.Block) { g.Exit, exits = r.exit(b) }, doc: "Makes the gang's program fail once."})
-	r.check(spec.ValidateDemand(), found, b.DefRange)
+	}, blockSchema{kind: "exit", read: func(b *hcl.Block) { g.Exit, exitRanges = r.exit(b) }, doc: "Makes the gang's program fail once."})
+	r.reportErrors(spec.ValidateDemand(), found, b.DefRange)
 	if !unestimated {
 		spec.Estimate = cmp.Or(spec.Estimate, g.Duration)
 	}
@@ -68,7 +68,7 @@ func (r *scenarioReader) arrival(b *hcl.Block) {
 		r.checkpointMiB[g.Line] = checkpointMiB
 	}
 	r.checkReferences(&spec, found)
-	r.deferred = append(r.deferred, func() { r.checkMembers(g, found, exits) })
+	r.deferred = append(r.deferred, func() { r.checkMembers(g, found, exitRanges) })
 	if len(r.scenario.Gangs)+count > maxGangs {
 		r.errorf("count", b.DefRange, "The scenario has more than %d gangs.", maxGangs)
 		return
@@ -77,14 +77,15 @@ func (r *scenarioReader) arrival(b *hcl.Block) {
 		r.errorf("every", found.at["every"], "The last of the %d gangs arrives more than 10 years, 3650d, after the start.", count)
 		return
 	}
-	r.add(g, count, every, b.LabelRanges[0])
+	r.addGangs(g, count, every, b.LabelRanges[0])
 }
 
 // ignored is the setter for attributes that a submitted gang has but a scenario does not need, so that one block is
 // valid in both.
 func ignored(any) error { return nil }
 
-func (r *scenarioReader) add(g ScenarioGang, count int, every time.Duration, name hcl.Range) {
+// addGangs adds count copies of g to the scenario, which arrive at intervals of every.
+func (r *scenarioReader) addGangs(g ScenarioGang, count int, every time.Duration, name hcl.Range) {
 	if count == 1 {
 		if r.declareName("gang", g.Spec.Name, name) {
 			g.SetDeadline(g.Deadline)
@@ -106,7 +107,7 @@ func (r *scenarioReader) add(g ScenarioGang, count int, every time.Duration, nam
 func (r *scenarioReader) exit(b *hcl.Block) (*Exit, attrRanges) {
 	e := new(Exit)
 	return e, r.read(b.Body, []attribute{
-		{name: "member", set: numberBetween(&e.Member, 0, maxCount), def: "0", doc: "The index of the member that fails."},
+		{name: "member", set: intBetween(&e.Member, 0, maxCount), def: "0", doc: "The index of the member that fails."},
 		{name: "after", required: true, set: duration(&e.After), doc: "The run time at which it fails."},
 		{name: "retryable", set: boolean(&e.Retryable), def: "false", doc: "Whether the gang is retried, within its `infra_retries`."},
 	})
@@ -115,7 +116,7 @@ func (r *scenarioReader) exit(b *hcl.Block) (*Exit, attrRanges) {
 // checkReferences checks that the gang's tier and topology levels exist.
 func (r *scenarioReader) checkReferences(spec *gang.Spec, found attrRanges) {
 	if at, given := found.at["tier"]; given && !found.invalid["tier"] {
-		r.referTier("tier", spec.Tier, at)
+		r.checkTierLater("tier", spec.Tier, at)
 	}
 	for _, level := range []struct{ field, name string }{{"require", spec.Topology.Require}, {"prefer", spec.Topology.Prefer}} {
 		if level.name != "" {
@@ -125,7 +126,7 @@ func (r *scenarioReader) checkReferences(spec *gang.Spec, found attrRanges) {
 }
 
 // checkMembers runs the checks that depend on the number of members, which may depend on the nodes.
-func (r *scenarioReader) checkMembers(g ScenarioGang, found, exits attrRanges) {
+func (r *scenarioReader) checkMembers(g ScenarioGang, found, exitRanges attrRanges) {
 	largest := 0
 	for _, n := range r.scenario.Nodes {
 		if gpumodel.Matches(g.Spec.GPU, n.GPUs[0].Model) {
@@ -145,7 +146,7 @@ func (r *scenarioReader) checkMembers(g ScenarioGang, found, exits attrRanges) {
 	if s := g.Spec.Topology.Segment; g.Spec.GPUsPerNode == 0 && s > 0 && members%s != 0 {
 		r.errorf("segment", found.at["segment"], "segment: %d nodes do not divide the %d members.", s, members)
 	}
-	if at, given := exits.at["member"]; given && members > 0 && g.Exit.Member >= members {
+	if at, given := exitRanges.at["member"]; given && members > 0 && g.Exit.Member >= members {
 		r.errorf("member", at, "Member %d is out of range: the gang has %d, numbered from 0.", g.Exit.Member, members)
 	}
 }

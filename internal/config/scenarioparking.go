@@ -22,7 +22,7 @@ func (s *Scenario) TemplateFor(name string) string {
 }
 
 func (r *scenarioReader) parking(b *hcl.Block) {
-	r.read(b.Body, []attribute{{name: "models", required: true, set: numberBetween(&r.scenario.ParkedModels, 0, gang.MaxParkedModels),
+	r.read(b.Body, []attribute{{name: "models", required: true, set: intBetween(&r.scenario.ParkedModels, 0, gang.MaxParkedModels),
 		doc: "The number of models that each lane parks beside its active one. 0 disables parking."}})
 }
 

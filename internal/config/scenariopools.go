@@ -9,7 +9,7 @@ import (
 // ScenarioCapacity is a scenario's pools, and how their provider behaves.
 type ScenarioCapacity struct {
 	capacity.Config
-	// Markets is keyed by pool name.
+	// Markets holds the simulated provider of each pool, keyed by pool name.
 	Markets map[string]*Market
 }
 
@@ -17,8 +17,8 @@ type ScenarioCapacity struct {
 type Market struct {
 	// Boot is the true mean boot time. Zero means the configured one.
 	Boot time.Duration
-	// ReclaimMean and StockoutMean are the mean times between reclaims of the whole
-	// pool, and between other stock-outs. Zero means never.
+	// ReclaimMean is the mean time between events in which the provider takes back the whole pool. StockoutMean is
+	// the mean time between other stock-outs, in which the provider has no nodes to deliver. Zero means never.
 	ReclaimMean, StockoutMean time.Duration
 	// Notice is the time from a spot notice to termination.
 	Notice time.Duration
@@ -30,7 +30,7 @@ func (r *scenarioReader) poolBlocks() []blockSchema {
 	c := &r.scenario.Capacity
 	pools := newPoolsReader(&r.rulesReader, &c.Config, &r.scenario.Rules.Levels, maxNodes)
 	c.Markets = make(map[string]*Market)
-	pools.extra = func(pool string) []attribute {
+	pools.extraAttributes = func(pool string) []attribute {
 		m := &Market{Notice: 2 * time.Minute, Stockout: 30 * time.Minute}
 		c.Markets[pool] = m
 		const year = 365 * 24 * time.Hour

@@ -28,8 +28,8 @@ func (s *Scenario) UseAgentDefaults() {
 	}
 }
 
-// EngineRulesUnder returns EngineRules with a policy. As in the agent, a lane_idle of zero
-// disables the warm-pool rules.
+// EngineRulesUnder returns EngineRules with the given scheduling policy. As in the agent, a lane_idle of zero
+// disables the rules for warm lanes.
 func (s *Scenario) EngineRulesUnder(policy scheduler.Policy) scheduler.Config {
 	rules := s.EngineRules()
 	rules.Policy = policy

@@ -44,9 +44,9 @@ type StoredModel struct {
 func (r *scenarioReader) weights(b *hcl.Block) {
 	w := &ScenarioWeights{Settings: weights.DefaultSettings(), Hardware: DefaultHardware()}
 	r.scenario.Weights = w
-	rate := func(into *int) decode.Setter { return numberBetween(into, minBandwidthMbit, maxBandwidthMbit) }
+	rate := func(into *int) decode.Setter { return intBetween(into, minBandwidthMbit, maxBandwidthMbit) }
 	h := &w.Hardware
-	r.read(b.Body, append(treeAttributes(&w.Settings),
+	r.read(b.Body, append(distributionAttributes(&w.Settings),
 		attribute{name: "link_mbit", set: rate(&h.LinkMbit), def: "25000",
 			doc: "The bandwidth of each node's network link in each direction, in Mbit/s."},
 		attribute{name: "uplink_mbit", set: rate(&h.UplinkMbit), def: "100000",

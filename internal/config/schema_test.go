@@ -26,18 +26,18 @@ var (
 	agentFormat = fileFormat{"configuration.md", "agent.hcl", func(body hcl.Body, observe schemaObserver) (any, hcl.Diagnostics) {
 		r := newAgentReader()
 		r.observe = observe
-		r.file(body)
+		r.readTopLevel(body)
 		return r.agent, r.diags
 	}}
 	gangFormat = fileFormat{"gang-file.md", "gang.hcl", func(body hcl.Body, observe schemaObserver) (any, hcl.Diagnostics) {
 		r := &gangReader{bodyReader: bodyReader{observe: observe}}
-		r.file(body)
+		r.readTopLevel(body)
 		return r.specs, append(r.diags, r.refusals...)
 	}}
 	scenarioFormat = fileFormat{"scenario.md", "scenario.hcl", func(body hcl.Body, observe schemaObserver) (any, hcl.Diagnostics) {
 		r := newScenarioReader()
 		r.observe = observe
-		r.file(body)
+		r.readTopLevel(body)
 		return r.scenario, append(r.diags, r.refusals...)
 	}}
 )
@@ -91,7 +91,7 @@ func (f fileFormat) schema(t *testing.T) []schemaBlock {
 	return all
 }
 
-// literalDefault returns nil if the default is given in words.
+// literalDefault returns the attribute's default as an HCL expression, or nil if the default is given in words.
 func literalDefault(a attribute) hclsyntax.Expression {
 	expr, diags := hclsyntax.ParseExpression([]byte(a.def), a.name, hcl.InitialPos)
 	if diags.HasErrors() || len(expr.Variables()) > 0 {
@@ -126,7 +126,7 @@ func TestSchema_WritingADefaultChangesNothing(t *testing.T) {
 
 // errorFor returns the attribute's error message for a value, or "" if the value is valid.
 func errorFor(a attribute, v cty.Value) string {
-	if err := a.set(native(v)); err != nil {
+	if err := a.set(plainValue(v)); err != nil {
 		return err.Error()
 	}
 	return ""

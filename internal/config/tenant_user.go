@@ -8,7 +8,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// tenantUser reads a tenant's Unix user. tenant_defaults has none, since tenants must not share one.
+// tenantUser returns the attribute that sets a tenant's Unix user. tenant_defaults has no such attribute, because
+// tenants must not share a user.
 func tenantUser(into *gang.UnixUser) attribute {
 	return attribute{name: "user", def: "an ID that gangd assigns",
 		doc: "The [Unix user](../operate/templates.md#tenant-users) of the tenant's ranks in templates with `run_as = \"tenant\"`: an " +

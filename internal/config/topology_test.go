@@ -22,7 +22,7 @@ func TestTopology_LevelsAndDefault(t *testing.T) {
 		}
 	}
 	if _, err := loadPool(t, "}\ntopology {\nrequire = \"rack\""); err == nil || !strings.Contains(err.Error(), `Unknown level "rack"`) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want an error about the unknown level", err)
 	}
 }
 

@@ -20,10 +20,10 @@ const (
 // multiplier decodes a factor, a speed or a weight.
 var multiplier = decode.Between(decode.Float, 1e-3, 1e6)
 
-// Shorthands for the most common setters.
+// These functions are shorthands for the most common setters.
 
 func text(into *string) decode.Setter            { return decode.Into(into, decode.Text) }
-func nameOf(into *string) decode.Setter          { return decode.Into(into, decode.NonEmpty) }
+func nonEmptyText(into *string) decode.Setter    { return decode.Into(into, decode.NonEmpty) }
 func texts(into *[]string) decode.Setter         { return decode.Into(into, decode.Texts) }
 func boolean(into *bool) decode.Setter           { return decode.Into(into, decode.Bool) }
 func size(intoMiB *int) decode.Setter            { return decode.Into(intoMiB, decode.Size) }
@@ -33,7 +33,7 @@ func timeout(into *time.Duration) decode.Setter {
 	return durationBetween(into, time.Second, maxTimeout)
 }
 
-// explicitDuration also records that the attribute was given.
+// explicitDuration is like duration, but also sets *given, so that the caller can tell an explicit value from the default.
 func explicitDuration(into *time.Duration, given *bool) decode.Setter {
 	return decode.Into(into, decode.Then(decode.Duration, func(d time.Duration) (time.Duration, error) {
 		*given = true
@@ -45,11 +45,11 @@ func oneOf(into *string, choices ...string) decode.Setter {
 	return decode.Into(into, decode.OneOf(choices...))
 }
 
-func numberBetween(into *int, low, high int) decode.Setter {
+func intBetween(into *int, low, high int) decode.Setter {
 	return decode.Into(into, decode.Between(decode.Int, low, high))
 }
 
-func fraction(into *float64, low, high float64) decode.Setter {
+func floatBetween(into *float64, low, high float64) decode.Setter {
 	return decode.Into(into, decode.Between(decode.Float, low, high))
 }
 
@@ -69,8 +69,8 @@ func durationOrUnlimited(value any) (time.Duration, error) {
 	return d, nil
 }
 
-// native converts a literal HCL value to the input of package decode. Any other value becomes nil.
-func native(v cty.Value) any {
+// plainValue converts a literal HCL value to the plain Go value that package decode expects. Any other value becomes nil.
+func plainValue(v cty.Value) any {
 	switch t := v.Type(); {
 	case v.IsNull() || !v.IsKnown():
 	case t == cty.String:
@@ -82,13 +82,13 @@ func native(v cty.Value) any {
 	case t.IsTupleType():
 		var list []any
 		for _, element := range v.AsValueSlice() {
-			list = append(list, native(element))
+			list = append(list, plainValue(element))
 		}
 		return list
 	case t.IsObjectType():
 		object := make(map[string]any)
 		for key := range t.AttributeTypes() {
-			object[key] = native(v.GetAttr(key))
+			object[key] = plainValue(v.GetAttr(key))
 		}
 		return object
 	}

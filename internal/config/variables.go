@@ -22,7 +22,7 @@ const variableEnvPrefix = "GANGD_VAR_"
 
 // VariableInputs are the sources of variable values. Later ones override earlier ones.
 type VariableInputs struct {
-	// Getenv may be nil.
+	// Getenv looks up an environment variable. If it is nil, the environment is not used.
 	Getenv func(string) string
 	// Files are paths of HCL or JSON files.
 	Files []string
@@ -30,6 +30,7 @@ type VariableInputs struct {
 	Assignments []string
 }
 
+// variable is an input variable that a gang file declares. Its value is nil until it is assigned.
 type variable struct {
 	declared    hcl.Range
 	kind        cty.Type
@@ -128,7 +129,7 @@ func (x *evaluator) assignFile(path string, src []byte) {
 func (x *evaluator) assignText(source, name, value string) {
 	x.sources[source] = &hcl.File{Bytes: []byte(value)}
 	if v := x.variables[name]; v == nil || !v.structured {
-		x.assign(name, cty.StringVal(value), document{filename: source, src: []byte(value)}.at(0, len(value)))
+		x.assign(name, cty.StringVal(value), document{filename: source, src: []byte(value)}.rangeOf(0, len(value)))
 	} else if expr, diags := hclsyntax.ParseExpression([]byte(value), source, hcl.InitialPos); x.check(diags) {
 		x.limitLoops(expr)
 		x.assignExpression(name, expr, nil)
@@ -187,7 +188,7 @@ func (x *evaluator) validate(name string, block *hcl.Block) {
 		if !ok {
 			return false
 		}
-		err := set(native(value))
+		err := set(plainValue(value))
 		if err != nil {
 			x.fail(expr.Range(), "Invalid "+attribute, "%s %v.", attribute, err)
 		}
@@ -195,7 +196,10 @@ func (x *evaluator) validate(name string, block *hcl.Block) {
 	}
 	var holds bool
 	var message string
-	if read("condition", boolean(&holds)) && !holds && read("error_message", text(&message)) {
+	if !read("condition", boolean(&holds)) || holds {
+		return
+	}
+	if read("error_message", text(&message)) {
 		x.fail(content.Attributes["condition"].Range, fmt.Sprintf("Invalid value for variable %q", name), "%s", message)
 	}
 }

@@ -50,7 +50,7 @@ func (r *agentReader) videoInput(m *video.Model, b *hcl.Block) {
 	if !r.declareName(fmt.Sprintf("input of %q", m.Name), in.Name, b.LabelRanges[0]) {
 		return
 	}
-	before := len(r.diags)
+	diagsBefore := len(r.diags)
 	in.at = r.read(b.Body, []attribute{
 		{name: "type", required: true, set: oneOf((*string)(&in.Type), "number", "integer", "boolean", "text", "choice", "image"),
 			doc: "The type of the value. Text is limited by the model's `max_prompt`. Text and images are moderated."},
@@ -58,8 +58,8 @@ func (r *agentReader) videoInput(m *video.Model, b *hcl.Block) {
 		{name: "required", set: boolean(&in.Required), def: "false", doc: "Refuses requests that omit the input. It excludes `default`."},
 		{name: "default", set: in.setDefault,
 			doc: "The value for requests that omit the input. Without it, the runner gets no value. An image cannot have one."},
-		{name: "min", set: decode.Into(&in.Min, in.bound), doc: "The lowest value of a number or an integer."},
-		{name: "max", set: decode.Into(&in.Max, in.bound), doc: "The highest value of a number or an integer."},
+		{name: "min", set: decode.Into(&in.Min, in.decodeBound), doc: "The lowest value of a number or an integer."},
+		{name: "max", set: decode.Into(&in.Max, in.decodeBound), doc: "The highest value of a number or an integer."},
 		{name: "choices", set: in.setChoices, doc: "The 1 to 1,024 values of a choice, each up to 255 bytes long."},
 		{name: "param", set: text(&in.Param), def: "the input's name",
 			doc: "The name under which the runner gets the value, in its `params` or, for an image, in its `inputs`. With `steps`, an " +
@@ -71,7 +71,7 @@ func (r *agentReader) videoInput(m *video.Model, b *hcl.Block) {
 				"positive `min` and a `max`."},
 	}).at
 	for _, check := range []func(*video.Model) (string, error){in.checkNames, in.checkType, in.adoptSteps, in.checkValues, in.checkWork} {
-		if len(r.diags) > before {
+		if len(r.diags) > diagsBefore {
 			return
 		}
 		if attribute, err := check(m); err != nil {
@@ -89,7 +89,7 @@ func (in *inputBlock) setDefault(v any) error {
 	return errors.New("must be a number, a boolean or a string")
 }
 
-func (in *inputBlock) bound(v any) (*float64, error) {
+func (in *inputBlock) decodeBound(v any) (*float64, error) {
 	x, err := decode.Between(decode.Float, -video.MaxInputNumber, video.MaxInputNumber)(v)
 	if err == nil && in.Type == video.InputInteger && x != math.Trunc(x) {
 		err = errors.New("must be a whole number")
@@ -98,7 +98,8 @@ func (in *inputBlock) bound(v any) (*float64, error) {
 }
 
 func (in *inputBlock) setChoices(v any) error {
-	if texts(&in.Choices)(v) != nil || len(in.Choices) == 0 || len(in.Choices) > maxChoices {
+	err := texts(&in.Choices)(v)
+	if err != nil || len(in.Choices) == 0 || len(in.Choices) > maxChoices {
 		return fmt.Errorf(`must be a list of 1 to %d strings, such as ["anime", "film"]`, maxChoices)
 	}
 	for i, choice := range in.Choices {
@@ -113,18 +114,19 @@ func (in *inputBlock) setChoices(v any) error {
 }
 
 func (in *inputBlock) setWork(v any) error {
-	if in.numeric() {
+	if in.isNumeric() {
 		in.Proportional = true
 		return oneOf(new(string), "proportional")(v)
 	}
 	return decode.Into(&in.Factors, decode.Map(multiplier, `{ "hd" = 2 }`))(v)
 }
 
-func (in *inputBlock) numeric() bool {
+func (in *inputBlock) isNumeric() bool {
 	return in.Type == video.InputNumber || in.Type == video.InputInteger
 }
 
-// checkNames, like the other checks, returns the name of the invalid attribute along with the error.
+// checkNames checks the input's name and param. Like the other checks, it returns the name of the invalid attribute
+// along with the error.
 func (in *inputBlock) checkNames(m *video.Model) (string, error) {
 	images := 0
 	for _, other := range m.Inputs {
@@ -157,7 +159,7 @@ func (in *inputBlock) checkType(*video.Model) (string, error) {
 		name    string
 		applies bool
 	}{
-		{"min", in.numeric()}, {"max", in.numeric()}, {"choices", in.Type == video.InputChoice},
+		{"min", in.isNumeric()}, {"max", in.isNumeric()}, {"choices", in.Type == video.InputChoice},
 		{"default", in.Type != video.InputImage}, {"work", in.Type != video.InputImage && in.Type != video.InputText},
 	} {
 		if _, given := in.at[a.name]; given && !a.applies {

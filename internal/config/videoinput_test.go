@@ -15,7 +15,7 @@ func loadModel(t *testing.T, lines string) (*Agent, error) {
 	return LoadDevAgent(devFiles(t, videosBlock(strings.Replace(modelBlock("m"), "\n", "\n"+lines+"\n", 1)))...)
 }
 
-// inputHCL takes attributes that are separated by semicolons.
+// inputHCL returns an input block. Its attributes are separated by semicolons.
 func inputHCL(name, attributes string) string {
 	return fmt.Sprintf("input %q {\n%s\n}\n", name, strings.ReplaceAll(attributes, ";", "\n"))
 }

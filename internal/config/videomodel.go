@@ -28,14 +28,14 @@ func (r *agentReader) videoModel(b *hcl.Block) {
 	if !r.declareName("video model", m.Name, b.LabelRanges[0]) {
 		return
 	}
-	before := len(r.diags)
+	diagsBefore := len(r.diags)
 	found := r.read(b.Body, modelAttributes(&m),
 		blockSchema{kind: "checkpoint",
 			doc: "Lets an interrupted video resume from its last checkpoint, and lets it run on spot nodes. Its checkpoints are deleted " +
 				"when it ends.",
 			read: func(b *hcl.Block) {
 				m.Checkpoint = new(gang.Checkpoint)
-				r.read(b.Body, appendRows(nil, attrs.CheckpointTiming(m.Checkpoint)...))
+				r.read(b.Body, appendGangAttributes(nil, attrs.CheckpointTiming(m.Checkpoint)...))
 			}},
 		blockSchema{kind: "measured", label: "size", read: func(b *hcl.Block) { r.measured(&m, b) },
 			doc: "Gives the run times of videos of one size and length, measured with the model's `steps` and with inputs whose `work` " +
@@ -52,19 +52,19 @@ func (r *agentReader) videoModel(b *hcl.Block) {
 	}
 	m.TakesImage = m.TakesImage || m.RequiresImage
 	if at, given := found.at["require"]; given {
-		r.deferred = append(r.deferred, func() { r.checkRequired(m.Require, at) })
+		r.deferred = append(r.deferred, func() { r.checkRequiredLevel(m.Require, at) })
 	}
-	if len(r.diags) == before {
-		alone := video.Catalog{Models: []video.Model{m}, Default: m.Name}
-		r.catalogErrors("model", b.DefRange, alone.Check())
+	if len(r.diags) == diagsBefore {
+		singleModelCatalog := video.Catalog{Models: []video.Model{m}, Default: m.Name}
+		r.reportCatalogErrors("model", b.DefRange, singleModelCatalog.Check())
 	}
 	r.agent.Videos.Catalog.Models = append(r.agent.Videos.Catalog.Models, m)
 }
 
 func modelAttributes(m *video.Model) []attribute {
-	return appendRows([]attribute{
+	return appendGangAttributes([]attribute{
 		{name: "description", set: text(&m.Description), doc: "Explains the model to users."},
-		{name: "template", required: true, set: decode.Into(&m.Template, label),
+		{name: "template", required: true, set: decode.Into(&m.Template, labelText),
 			doc: "The [template](template.md) that renders the videos. It cannot have `run_as = \"tenant\"`."},
 		{name: "weights", set: decode.Into(&m.Weights, modelReference), def: "the template's name",
 			doc: "The `model` of the videos' gangs: `NAME` or `NAME@VERSION`. The top-level `model` block of that name applies to it. " +
@@ -79,19 +79,19 @@ func modelAttributes(m *video.Model) []attribute {
 		{name: "frame_counts", set: decode.Into(&m.FrameCounts, frameCounts), def: "any",
 			doc: "The frame counts that the model can render, as a formula such as `8n+1`. Seconds times frame rate is rounded up to the " +
 				"next such count."},
-		{name: "steps", required: true, set: numberBetween(&m.Steps, 1, maxVideoSteps), doc: "The number of denoising steps."},
-		{name: "max_prompt", set: numberBetween(&m.MaxPromptBytes, 1, video.MaxPromptBytes), def: "4096",
+		{name: "steps", required: true, set: intBetween(&m.Steps, 1, maxVideoSteps), doc: "The number of denoising steps."},
+		{name: "max_prompt", set: intBetween(&m.MaxPromptBytes, 1, video.MaxPromptBytes), def: "4096",
 			doc: "The limit, in bytes, of the prompt and the negative prompt together, and of each text input."},
 		{name: "takes_image", set: boolean(&m.TakesImage), def: "false",
 			doc: "Accepts a first frame in the request's `input_reference`."},
 		{name: "requires_image", set: boolean(&m.RequiresImage), def: "false", doc: "Requires a first frame. It implies `takes_image`."},
 		{name: "strict", set: boolean(&m.Strict), def: "false", doc: "Refuses unknown request fields instead of ignoring them."},
-		{name: "gpus_per_node", set: numberBetween(&m.GPUsPerNode, 1, cluster.MaxGPUsPerNode), def: "a whole node",
+		{name: "gpus_per_node", set: intBetween(&m.GPUsPerNode, 1, cluster.MaxGPUsPerNode), def: "a whole node",
 			doc: "The largest member, so that videos of different GPU counts can share lanes. It must divide the measured GPU counts " +
 				"that exceed it."},
-		{name: "gpu", set: nameOf(&m.GPU), def: "any one model", doc: "The [GPU model](gang-file.md#gpu-models) that the videos need."},
+		{name: "gpu", set: nonEmptyText(&m.GPU), def: "any one model", doc: "The [GPU model](gang-file.md#gpu-models) that the videos need."},
 		{name: "gpu_memory", set: size(&m.GPUMemoryMiB), doc: "The least memory that each GPU must have."},
-		{name: "require", set: nameOf(&m.Require), def: "`topology.require`",
+		{name: "require", set: nonEmptyText(&m.Require), def: "`topology.require`",
 			doc: "The topology level within which all GPUs of a video must lie."},
 		{name: "reuse", set: oneOf((*string)(&m.Reuse), string(gang.ReuseAny), string(gang.ReuseTenant), string(gang.ReuseNever)), def: `"any"`,
 			doc: "Whose gangs may reuse the lanes of a video, as in a [gang file](gang-file.md#gang)."},
@@ -103,29 +103,29 @@ func modelAttributes(m *video.Model) []attribute {
 
 // measured reads a measured block, which gives the run times of videos of one size and length.
 func (r *agentReader) measured(m *video.Model, b *hcl.Block) {
-	var one video.Measurement
-	var took []gang.Size
+	var measurement video.Measurement
+	var runTimes []gang.Size
 	var err error
-	one.Size, err = video.ParseSize(b.Labels[0])
+	measurement.Size, err = video.ParseSize(b.Labels[0])
 	if err != nil {
 		r.errorf("measured", b.LabelRanges[0], `Invalid size %q: use width and height in pixels, such as "1280x720".`, b.Labels[0])
 	}
 	r.read(b.Body, []attribute{
-		{name: "seconds", required: true, set: fraction(&one.Seconds, 0.1, maxVideoSeconds),
+		{name: "seconds", required: true, set: floatBetween(&measurement.Seconds, 0.1, maxVideoSeconds),
 			doc: "The measured length: the rendered frames divided by the default `fps`. For 49 frames at 24 fps, write 2.04."},
-		{name: "took", required: true, set: decode.Into(&took, attrs.RunTimes),
+		{name: "took", required: true, set: decode.Into(&runTimes, attrs.RunTimes),
 			doc: "The run time by GPU count, such as `{ \"1\" = \"1041s\", \"8\" = \"155s\" }`. A video may run elastically at any of these " +
 				"counts. It is neither quoted nor run at a count that its template, its tier, its tenant's quota or the cluster's size rules out."},
 	})
-	if slices.ContainsFunc(m.Measured, func(o video.Measurement) bool { return o.Size == one.Size && o.Seconds == one.Seconds }) {
-		r.errorf("measured", b.DefRange, "Run times for %s at %g s are already declared: put all GPU counts in one block.", one.Size, one.Seconds)
+	if slices.ContainsFunc(m.Measured, func(o video.Measurement) bool { return o.Size == measurement.Size && o.Seconds == measurement.Seconds }) {
+		r.errorf("measured", b.DefRange, "Run times for %s at %g s are already declared: put all GPU counts in one block.", measurement.Size, measurement.Seconds)
 		return
 	}
-	one.Took = make(map[int]time.Duration)
-	for _, size := range took {
-		one.Took[size.GPUs] = size.Run
+	measurement.Took = make(map[int]time.Duration)
+	for _, size := range runTimes {
+		measurement.Took[size.GPUs] = size.Run
 	}
-	m.Measured = append(m.Measured, one)
+	m.Measured = append(m.Measured, measurement)
 }
 
 // videoTier reads a model's settings for one tier.
@@ -134,7 +134,7 @@ func (r *agentReader) videoTier(m *video.Model, b *hcl.Block) {
 	if !r.declareName(fmt.Sprintf("tier of %q", m.Name), t.Name, b.LabelRanges[0]) {
 		return
 	}
-	r.referTier("tier", t.Name, b.LabelRanges[0])
+	r.checkTierLater("tier", t.Name, b.LabelRanges[0])
 	found := r.read(b.Body, []attribute{
 		{name: "within", required: true, set: timeout(&t.Within),
 			doc: "The target run time. A video requests the fewest GPUs that meet it, or else the fastest count. Under load it may run " +
@@ -189,8 +189,8 @@ var runnerParams = decode.Then(decode.Object, func(raw json.RawMessage) (params 
 	return params, err
 })
 
-// modelReference reads NAME or NAME@VERSION.
+// modelReference decodes NAME or NAME@VERSION.
 var modelReference = decode.Check(decode.Text, func(s string) error {
-	_, err := label(gang.ModelName(s))
+	_, err := labelText(gang.ModelName(s))
 	return err
 })

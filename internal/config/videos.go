@@ -53,7 +53,8 @@ type Classifier struct {
 	Timeout   time.Duration
 	// AtOnce limits the concurrent requests, and Batch the frames in each.
 	AtOnce, Batch int
-	// Thresholds are the scores at which categories reject, in place of the classifier's own decision.
+	// Thresholds maps a category to the score at which content is rejected. For those categories, it replaces the
+	// classifier's own decision.
 	Thresholds map[string]float64
 }
 
@@ -70,24 +71,25 @@ func defaultVideos() *Videos {
 	}
 }
 
-// Limits on a catalog's size. Every video that the catalog offers is planned once when the catalog is loaded.
+// These constants limit a catalog's size, because every video that the catalog offers is planned once when the
+// catalog is loaded.
 const (
 	maxVideoModels = 100
 	maxAliases     = 1000
-	maxOffered     = 32 // sizes per model, and lengths per model
+	maxOffered     = 32 // the maximum number of sizes, and of lengths, that one model offers
 )
 
 func (r *agentReader) videos(b *hcl.Block) {
 	v := defaultVideos()
 	r.agent.Videos = v
-	before := len(r.diags)
+	diagsBefore := len(r.diags)
 	var limits video.Limits
 	found := r.read(b.Body, []attribute{
-		{name: "default", set: nameOf(&v.Catalog.Default), def: "the first model", doc: "The model or alias of requests that name none."},
+		{name: "default", set: nonEmptyText(&v.Catalog.Default), def: "the first model", doc: "The model or alias of requests that name none."},
 		{name: "aliases", set: decode.Into(&v.Catalog.Aliases, aliases),
 			doc: "Up to 1,000 alternative names for models, such as `{ wan = \"wan-2.2.1\" }`."},
 		{name: "currency", set: decode.Into(&v.Currency, currency), def: `"USD"`, doc: "The ISO 4217 code of the currency of all prices."},
-		{name: "moderation", set: nameOf(&v.Moderation),
+		{name: "moderation", set: nonEmptyText(&v.Moderation),
 			doc: "The path of the [moderation policy](../operate/moderation.md#policy). A reload reads the file again."},
 		{name: "moderation_wait", set: timeout(&v.ModerationWait), def: `"15m"`,
 			doc: "A video fails if moderation is unavailable for this long."},
@@ -97,12 +99,12 @@ func (r *agentReader) videos(b *hcl.Block) {
 			doc: "How long the files of an ended video are kept and served. `0s` keeps them forever."},
 		{name: "charge_cancelled", set: boolean(&v.ChargeCancelled), def: "false",
 			doc: "Charges for the completed part of a cancelled video."},
-		{name: "max_live", set: numberBetween(&v.MaxLive, 1, maxCount), def: "100000",
+		{name: "max_live", set: intBetween(&v.MaxLive, 1, maxCount), def: "100000",
 			doc: "The maximum number of unfinished videos, over all tenants."},
-		{name: "max_validating", set: numberBetween(&v.MaxValidating, 1, 10_000), def: "512",
+		{name: "max_validating", set: intBetween(&v.MaxValidating, 1, 10_000), def: "512",
 			doc: "How many videos are [validated](../operate/validation.md) at once. The leader keeps their sampled frames in memory, about " +
 				"1 MiB each, so the limit is lower in proportion for videos with over 48 samples."},
-		{name: "max_ended", set: numberBetween(&v.MaxEnded, 1, 100_000), def: "10000",
+		{name: "max_ended", set: intBetween(&v.MaxEnded, 1, 100_000), def: "10000",
 			doc: "The maximum number of ended videos that stay in Consul. Older ones are archived in the blob store."},
 		{name: "public_url", set: optional(decode.Into(&v.Serving.PublicURL, baseURL)), def: "the request's scheme and `Host`",
 			doc: "The base of a video's `urls`, which may have a path. Set it behind a proxy that terminates TLS or changes `Host`, " +
@@ -110,12 +112,12 @@ func (r *agentReader) videos(b *hcl.Block) {
 		{name: "presigned_urls", set: durationBetween(&v.Serving.PresignFor, 10*time.Second, 7*24*time.Hour), def: "disabled",
 			doc: "Makes a video's `urls` lead directly to S3, and sets their lifetime. `blob.url` must be an `s3://` URL with " +
 				"credentials, whose endpoint clients can reach. Such downloads bypass the agents' limits, and only deleting the video " +
-				"revokes a URL."}, // S3's maximum
+				"revokes a URL."}, // 7 days is S3's maximum
 	},
 		blockSchema{kind: "cors", read: r.cors, doc: "Lets web pages on other origins use the video API."},
 		blockSchema{kind: "classifier", read: func(b *hcl.Block) { v.Classifier = r.classifier(b) },
 			doc: "Sends prompts, input images and frames to a moderation service that is compatible with OpenAI's `/v1/moderations`."},
-		blockSchema{kind: "limits", read: func(b *hcl.Block) { r.read(b.Body, limitsOf(&limits)) },
+		blockSchema{kind: "limits", read: func(b *hcl.Block) { r.read(b.Body, videoLimitAttributes(&limits)) },
 			doc: "Limits each tenant's use of the video API. A limit of 0 is unlimited. The expected cost of unfinished videos counts " +
 				"toward the daily quotas."},
 		blockSchema{kind: "model", label: "name", read: r.videoModel,
@@ -123,7 +125,7 @@ func (r *agentReader) videos(b *hcl.Block) {
 				"`measured` and one `tier` block."},
 	)
 	v.Limits[""] = limits
-	if len(r.diags) == before {
+	if len(r.diags) == diagsBefore {
 		r.checkCatalog(&v.Catalog, found, b.DefRange)
 	}
 }
@@ -133,14 +135,14 @@ func (r *agentReader) classifier(b *hcl.Block) *Classifier {
 	found := r.read(b.Body, []attribute{
 		{name: "service", set: decode.Into(&c.Service, serviceName),
 			doc: "A Consul service whose healthy instances serve `/v1/moderations` over HTTP. Set either this or `url`."},
-		{name: "batch", set: numberBetween(&c.Batch, 1, 64), def: "1 with `url`, 8 with `service`",
+		{name: "batch", set: intBetween(&c.Batch, 1, 64), def: "1 with `url`, 8 with `service`",
 			doc: "The maximum number of frames in one request. OpenAI accepts only one."},
 		{name: "url", set: decode.Into(&c.URL, endpoint),
 			doc: "The service's full URL, such as `https://api.openai.com/v1/moderations`."},
-		{name: "token_file", set: nameOf(&c.TokenFile), doc: "A file that holds the bearer token for the service."},
-		{name: "model", set: nameOf(&c.Model), doc: "The `model` to request from the service."},
+		{name: "token_file", set: nonEmptyText(&c.TokenFile), doc: "A file that holds the bearer token for the service."},
+		{name: "model", set: nonEmptyText(&c.Model), doc: "The `model` to request from the service."},
 		{name: "timeout", set: timeout(&c.Timeout), def: `"20s"`, doc: "The time limit of one request."},
-		{name: "at_once", set: numberBetween(&c.AtOnce, 1, 1024), def: "64 with `url`, 3 with `service`",
+		{name: "at_once", set: intBetween(&c.AtOnce, 1, 1024), def: "64 with `url`, 3 with `service`",
 			doc: "The maximum number of concurrent requests. With `service`, it is multiplied by the number of healthy instances."},
 		{name: "thresholds", set: decode.Into(&c.Thresholds, decode.Map(decode.Between(decode.Float, 0.001, 1), "{ violence = 0.8 }")),
 			doc: "The scores, from 0.001 to 1, at which categories reject, such as `{ violence = 0.8 }`. They replace the service's own " +
@@ -163,28 +165,28 @@ func (r *agentReader) classifier(b *hcl.Block) *Classifier {
 
 // checkCatalog validates the aliases and the default against the models, which are already valid. It checks them
 // separately, so that each error points to the right attribute.
-func (r *agentReader) checkCatalog(c *video.Catalog, found attrRanges, whole hcl.Range) {
+func (r *agentReader) checkCatalog(c *video.Catalog, found attrRanges, blockRange hcl.Range) {
 	if len(c.Models) == 0 {
-		r.errorf("model", whole, `At least one model is required, such as model "wan-2.2" { ... }.`)
+		r.errorf("model", blockRange, `At least one model is required, such as model "wan-2.2" { ... }.`)
 		return
 	}
 	if len(c.Models) > maxVideoModels {
-		r.errorf("model", whole, "%d models exceed the limit of %d.", len(c.Models), maxVideoModels)
+		r.errorf("model", blockRange, "%d models exceed the limit of %d.", len(c.Models), maxVideoModels)
 		return
 	}
 	if c.Default == "" {
 		c.Default = c.Models[0].Name
 	}
 	aliased := video.Catalog{Models: c.Models, Aliases: c.Aliases, Default: c.Models[0].Name}
-	r.catalogErrors("aliases", found.at["aliases"], aliased.Check())
+	r.reportCatalogErrors("aliases", found.at["aliases"], aliased.Check())
 	if _, alias := c.Aliases[c.Default]; !alias {
 		named := video.Catalog{Models: c.Models, Default: c.Default}
-		r.catalogErrors("default", found.at["default"], named.Check())
+		r.reportCatalogErrors("default", found.at["default"], named.Check())
 	}
 }
 
-// catalogErrors records the errors from a catalog's Check, in a stable order.
-func (r *agentReader) catalogErrors(field string, at hcl.Range, err error) {
+// reportCatalogErrors records the errors from a catalog's Check, in a stable order.
+func (r *agentReader) reportCatalogErrors(field string, at hcl.Range, err error) {
 	all := flattenErrors(err)
 	slices.SortFunc(all, func(a, b error) int { return strings.Compare(a.Error(), b.Error()) })
 	for _, one := range all {
@@ -192,8 +194,8 @@ func (r *agentReader) catalogErrors(field string, at hcl.Range, err error) {
 	}
 }
 
-// videosOf returns the schema of a tenant's videos block. Limits that the block omits are inherited from videos.limits.
-func (r *agentReader) videosOf(tenant string) blockSchema {
+// tenantVideosBlock returns the schema of a tenant's videos block. Limits that the block omits are inherited from videos.limits.
+func (r *agentReader) tenantVideosBlock(tenant string) blockSchema {
 	return blockSchema{kind: "videos",
 		doc: "Overrides `videos.limits` for this tenant, which inherits the limits that the block omits.",
 		read: func(b *hcl.Block) {
@@ -202,23 +204,23 @@ func (r *agentReader) videosOf(tenant string) blockSchema {
 				return
 			}
 			limits := r.agent.Videos.Limits[""]
-			r.read(b.Body, limitsOf(&limits))
+			r.read(b.Body, videoLimitAttributes(&limits))
 			r.agent.Videos.Limits[tenant] = limits
 		}}
 }
 
-func limitsOf(l *video.Limits) []attribute {
+func videoLimitAttributes(l *video.Limits) []attribute {
 	return []attribute{
-		{name: "per_minute", set: numberBetween(&l.PerMinute, 0, maxCount), def: "0",
+		{name: "per_minute", set: intBetween(&l.PerMinute, 0, maxCount), def: "0",
 			doc: "The maximum rate of requests for videos, which is also the burst size."},
-		{name: "live", set: numberBetween(&l.Live, 0, maxCount), def: "0", doc: "The maximum number of unfinished videos."},
-		{name: "active", set: numberBetween(&l.Active, 0, maxCount), def: "0",
+		{name: "live", set: intBetween(&l.Live, 0, maxCount), def: "0", doc: "The maximum number of unfinished videos."},
+		{name: "active", set: intBetween(&l.Active, 0, maxCount), def: "0",
 			doc: "The maximum number of videos in progress. Further videos wait."},
 		{name: "gpu_seconds_per_day", def: "0",
 			doc: "The maximum GPU time per UTC day.",
 			set: func(v any) error {
 				var n int
-				err := numberBetween(&n, 0, math.MaxInt32)(v)
+				err := intBetween(&n, 0, math.MaxInt32)(v)
 				l.GPUSeconds = int64(n)
 				return err
 			}},

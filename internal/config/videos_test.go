@@ -68,10 +68,10 @@ func checkOffered(t *testing.T, c *video.Catalog) {
 		request, _ := m.ExampleRequest() // Check has already reported any error
 		plan, err := c.Plan(&request)
 		if err != nil {
-			t.Fatalf("%q is offered, and refused: %v", name, err)
+			t.Fatalf("the catalog offers model %q, but refuses its example request: %v", name, err)
 		}
 		if plan.GPUs < 1 || plan.RunMillis < 1 || plan.Cost < 0 {
-			t.Errorf("%q comes to %d GPUs, %d ms, %s", name, plan.GPUs, plan.RunMillis, plan.Cost)
+			t.Errorf("the plan for model %q has %d GPUs, %d ms and cost %s; want at least 1 GPU, 1 ms and no negative cost", name, plan.GPUs, plan.RunMillis, plan.Cost)
 		}
 	}
 }
@@ -82,7 +82,7 @@ func TestVideos_TenantInheritsOmittedLimits(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a, err := LoadAgent(files(t, map[string]string{
+	a, err := LoadAgent(writeFiles(t, map[string]string{
 		"10-tenants.hcl": "blob {\n url = \"mem://\"\n}\ntenant \"free\" {\n videos {\n per_minute = 0\n }\n}\ntenant \"plain\" {\n weight = 2\n}\n",
 		"20-videos.hcl":  string(model),
 	}))
@@ -118,7 +118,7 @@ func TestReservedParams_MatchAVideoGangsParams(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := slices.Sorted(maps.Keys(params)); !slices.Equal(got, reservedParams) {
-		t.Errorf("a gang has %q, and the configuration refuses %q", got, reservedParams)
+		t.Errorf("a video's gang has the params %q, want the reserved params %q", got, reservedParams)
 	}
 }
 

@@ -2,7 +2,7 @@ package config
 
 import "github.com/hashicorp/hcl/v2"
 
-// Webhooks relaxes the rule that receivers have public addresses and TLS.
+// Webhooks relaxes the rule that webhook receivers must have public addresses and use TLS.
 type Webhooks struct{ PrivateAddresses, PlainHTTP bool }
 
 func (r *agentReader) webhooks(b *hcl.Block) {

@@ -10,7 +10,8 @@ import (
 	"github.com/gangd/gangd/internal/fleet/weights"
 )
 
-// Bounds of a bandwidth cap, in Mbit/s. Below the lower one, a capped peer would look dead.
+// These are the bounds of a bandwidth cap, in Mbit/s. Below the lower one, a capped peer would be so slow that it
+// appears to have failed.
 const (
 	minBandwidthMbit = 10
 	maxBandwidthMbit = 10_000_000
@@ -18,7 +19,7 @@ const (
 
 func (r *agentReader) weights(b *hcl.Block) {
 	s := &r.agent.Weights
-	found := r.read(b.Body, append(treeAttributes(s),
+	found := r.read(b.Body, append(distributionAttributes(s),
 		attribute{name: "proxy", set: decode.Into(&s.Proxy, serverURL),
 			doc: "The URL of a forward proxy through which every node requests presigned blob store URLs, instead of reading from peers. " +
 				"It can cache an HTTPS store only by intercepting TLS. It excludes `mirror` and a `file://` store."},
@@ -35,12 +36,12 @@ func (r *agentReader) weights(b *hcl.Block) {
 	}
 }
 
-// treeAttributes returns the attributes of the weights block that agents and scenarios share.
-func treeAttributes(s *weights.Settings) []attribute {
+// distributionAttributes returns the attributes of the weights block that agents and scenarios share.
+func distributionAttributes(s *weights.Settings) []attribute {
 	return []attribute{
-		{name: "origin_readers", set: numberBetween(&s.OriginReaders, 1, 65_536), def: "4",
+		{name: "origin_readers", set: intBetween(&s.OriginReaders, 1, 65_536), def: "4",
 			doc: "The maximum number of downloads that read the blob store at once, over all versions."},
-		{name: "fanout", set: numberBetween(&s.Fanout, 1, 16), def: "2", doc: "The maximum number of peers to which a node sends one version."},
+		{name: "fanout", set: intBetween(&s.Fanout, 1, 16), def: "2", doc: "The maximum number of peers to which a node sends one version."},
 		{name: "bandwidth_mbit", set: decode.Into(&s.BandwidthMbit, bandwidthCap), def: "0",
 			doc: "The cap on each node's transfers in each direction, in Mbit/s. It is at least 10, or 0 for no cap."},
 		{name: "busy_bandwidth_mbit", set: decode.Into(&s.BusyBandwidthMbit, bandwidthCap), def: "10000",

@@ -27,17 +27,17 @@ func (c *Cluster) prepareClassifier(ctx context.Context, dir *workdir, progress 
 		os.WriteFile(filepath.Join(dir.path, "classifier.sh"), classifierScript, 0o700),
 		os.WriteFile(config, []byte("videos {\n  classifier { service = \"gangd-moderation\" }\n}\n"), 0o600))
 	if path := c.options.ClassifierModels; path != "" {
-		models, unread := os.ReadFile(path)
-		err = errors.Join(err, unread, os.WriteFile(filepath.Join(dir.path, "moderation", "models.toml"), models, 0o600))
+		models, readErr := os.ReadFile(path)
+		err = errors.Join(err, readErr, os.WriteFile(filepath.Join(dir.path, "moderation", "models.toml"), models, 0o600))
 	}
 	if err != nil {
 		return err
 	}
-	return dir.classifier(ctx, progress, "prepare")
+	return dir.runClassifierScript(ctx, progress, "prepare")
 }
 
-// classifier runs a step of classifier.sh.
-func (w *workdir) classifier(ctx context.Context, progress io.Writer, verb string, args ...string) error {
+// runClassifierScript runs a step of classifier.sh.
+func (w *workdir) runClassifierScript(ctx context.Context, progress io.Writer, verb string, args ...string) error {
 	var message strings.Builder
 	cmd := w.script(ctx, "classifier.sh", verb, args...)
 	cmd.Stdout = progress

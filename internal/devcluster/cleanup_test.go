@@ -17,15 +17,15 @@ import (
 
 const stubName = "stub"
 
-// withStub returns a cluster directory in which a shell script stands in for Nomad, and an agent that runs it.
-func withStub(t *testing.T, script string) (*workdir, agent) {
+// newStubAgent returns a cluster directory in which a shell script stands in for Nomad, and an agent that runs it.
+func newStubAgent(t *testing.T, script string) (*workdir, agent) {
 	dir, err := newWorkdir(Ports{}, nil)
 	must(t, err)
 	t.Cleanup(func() {
-		_ = dir.remove(false) // the test may have done so
+		_ = dir.remove(false) // this fails if the test has already removed it
 		os.RemoveAll(dir.path)
 	})
-	writeProgram(t, filepath.Join(dir.bin(), "nomad"), script)
+	writeProgram(t, filepath.Join(dir.binDir(), "nomad"), script)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	must(t, listener.Close())
@@ -34,9 +34,9 @@ func withStub(t *testing.T, script string) (*workdir, agent) {
 
 // startStub starts an agent that only sleeps, serves its readiness check, and returns its process ID.
 func startStub(t *testing.T) (*workdir, int) {
-	dir, stub := withStub(t, "echo last words; exec sleep 600")
+	dir, stub := newStubAgent(t, "echo last words; exec sleep 600")
 	started := make(chan error, 1)
-	go func() { started <- dir.start(t.Context(), stub) }()
+	go func() { started <- dir.startAgent(t.Context(), stub) }()
 	// agent.sh refuses an address that is in use before the agent runs.
 	for log := []byte(nil); !strings.Contains(string(log), "last words"); {
 		select {
@@ -58,13 +58,13 @@ func startStub(t *testing.T) (*workdir, int) {
 func TestFailedAgent_LeavesOnlyItsLog(t *testing.T) {
 	t.Setenv("NOMAD_REGION", "other")
 	t.Setenv("VAULT_TOKEN", "secret")
-	dir, stub := withStub(t, `echo "inherited=$NOMAD_REGION$VAULT_TOKEN$AGENT_CONFIG, last=$3."; exit 3`)
+	dir, stub := newStubAgent(t, `echo "inherited=$NOMAD_REGION$VAULT_TOKEN$AGENT_CONFIG, last=$3."; exit 3`)
 	stub.arguments = []string{"a b"}
-	requireMentions(t, dir.start(t.Context(), stub), "stub exited", "inherited=, last=a b.")
+	requireMentions(t, dir.startAgent(t.Context(), stub), "stub exited", "inherited=, last=a b.")
 	must(t, dir.remove(true))
 	left, err := os.ReadDir(dir.path)
 	if err != nil || len(left) != 1 {
-		t.Errorf("left %v (%v), want only logs", left, err)
+		t.Errorf("the directory still has %v (%v), want only logs", left, err)
 	}
 	_, err = os.Stat(filepath.Join(dir.path, "logs/stub.log"))
 	must(t, err)
@@ -85,7 +85,7 @@ func TestWatch_ReportsOnlyUnexpectedExits(t *testing.T) {
 
 func TestCluster_IsRemovedWhenItsOwnerDies(t *testing.T) {
 	dir, pid := startStub(t)
-	must(t, dir.pipe.Close()) // as the kernel does after SIGKILL
+	must(t, dir.cleanerStdin.Close()) // as the kernel does after SIGKILL
 	must(t, dir.cleaner.Wait())
 	if _, err := os.Stat(dir.path); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("%s remains: %v", dir.path, err)
@@ -102,7 +102,7 @@ func TestWorkdir_ReplacesUnusableTempDir(t *testing.T) {
 		must(t, err)
 		must(t, dir.remove(false))
 		if filepath.Dir(dir.path) != "/tmp" {
-			t.Errorf("TMPDIR=%s gives %s", parent, dir.path)
+			t.Errorf("with TMPDIR=%s, the directory is %s, want one in /tmp", parent, dir.path)
 		}
 	}
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/gangd/gangd/internal/node/gpulist"
 )
 
-// Defaults and limits of Options, as in terraform/dev.
+// These are the defaults and limits of Options. They are the same as in terraform/dev.
 const (
 	DefaultNodes    = 2
 	DefaultBasePort = 4600
@@ -49,7 +49,7 @@ type Options struct {
 	ClassifierModels string
 }
 
-// maxParkMiB lets a simulated node hold one parking lane for each GPU.
+// maxParkMiB limits Options.ParkMiB, so that a simulated node has the memory for one lane with parked models on each GPU.
 const maxParkMiB = 64 << 10
 
 // Validate returns an error if an option is out of range.

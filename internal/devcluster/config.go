@@ -15,7 +15,7 @@ import (
 	"github.com/gangd/gangd/terraform/dev"
 )
 
-// Agent names. Each agent has a directory with the same name, which holds its configuration file.
+// These are the names of the agents. Each agent has a directory with the same name, which holds its configuration file.
 const (
 	consulName = "consul"
 	serverName = "server-0"
@@ -27,7 +27,8 @@ func clientName(i int) string { return fmt.Sprint("client-", i) }
 const (
 	nodesPerLeaf   = 2
 	leavesPerSpine = 4
-	// heartbeatGrace allows for ranks that compete with Nomad's agents for one machine's CPUs.
+	// heartbeatGrace is Nomad's heartbeat_grace. It is long because ranks compete with Nomad's agents for one
+	// machine's CPUs, which delays heartbeats.
 	heartbeatGrace = "20s"
 )
 
@@ -38,7 +39,7 @@ type template struct {
 	variables map[string]any
 }
 
-// MarshalJSON renders a template that is the value of another's variable.
+// MarshalJSON renders the template as a JSON string, so that it can be the value of another template's variable.
 func (t template) MarshalJSON() ([]byte, error) {
 	text, err := t.render()
 	if err != nil {

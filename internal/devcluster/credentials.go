@@ -35,10 +35,10 @@ func (c Credentials) Exports() string {
 
 // createSecrets generates the secrets that the cluster lacks, and its agents' certificate.
 func (w *workdir) createSecrets(ctx context.Context) error {
-	if err := w.access(ctx, "secrets"); err != nil {
+	if err := w.runAccessScript(ctx, "secrets"); err != nil {
 		return err
 	}
-	return w.access(ctx, "certificate", w.bin())
+	return w.runAccessScript(ctx, "certificate", w.binDir())
 }
 
 // ownerCredentials returns tokens that are valid only for this run of the cluster. Consul and Nomad must be running.
@@ -46,7 +46,7 @@ func (w *workdir) ownerCredentials(ctx context.Context) (Credentials, error) {
 	holder := "operator"
 	if w.data != nil { // the operator's secrets persist in the data directory
 		holder = "owner"
-		if err := w.access(ctx, "issue", w.bin()); err != nil {
+		if err := w.runAccessScript(ctx, "issue", w.binDir()); err != nil {
 			return Credentials{}, err
 		}
 	}

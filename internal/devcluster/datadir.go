@@ -16,7 +16,8 @@ import (
 // dataDirMarker identifies a data directory, and is locked while a cluster uses it.
 const dataDirMarker = ".gangd-dev-data"
 
-// workdirLink is a symbolic link to the last run's workdir. It exists until that has nothing left to upload.
+// workdirLink is the name of a symbolic link, in the data directory, to the last run's workdir. The link exists until
+// that workdir has nothing left to upload.
 const workdirLink = "workdir"
 
 // keptDirs maps the subdirectories of a data directory to their paths in the workdir.
@@ -25,7 +26,8 @@ var keptDirs = map[string]string{
 	"consul":  consulName + "/data",
 	"nomad":   serverName + "/data",
 	"secrets": "secrets",
-	// The service user's libraries download models there. With real GPUs, this is the only node.
+	// Libraries that run as the service user download models into this directory. With real GPUs, the first node is
+	// the only one.
 	"service-home": clientName(0) + "/weights/service-home",
 }
 
@@ -129,7 +131,7 @@ func (d *dataDir) lastWorkdir() string {
 
 func ownerOf(info fs.FileInfo) int { return int(info.Sys().(*syscall.Stat_t).Uid) }
 
-// linkInto makes the agents in a workdir use the kept directories.
+// linkInto creates symbolic links in a workdir, so that its agents use the directories in keptDirs.
 func (d *dataDir) linkInto(workdir string) error {
 	if d.lastWorkdir() != workdir {
 		link := filepath.Join(d.path, workdirLink)
@@ -137,9 +139,9 @@ func (d *dataDir) linkInto(workdir string) error {
 			return err
 		}
 	}
-	for name, place := range keptDirs {
+	for name, workdirPath := range keptDirs {
 		target := filepath.Join(d.path, name)
-		link := filepath.Join(workdir, place)
+		link := filepath.Join(workdir, workdirPath)
 		err := errors.Join(os.MkdirAll(target, 0o700), os.MkdirAll(filepath.Dir(link), 0o711), os.Symlink(target, link))
 		if err != nil {
 			return err
@@ -149,7 +151,7 @@ func (d *dataDir) linkInto(workdir string) error {
 	if err := os.WriteFile(filepath.Join(d.path, ".gitignore"), []byte("*\n"), 0o600); err != nil {
 		return err
 	}
-	// With this file, newer versions of Consul refuse to start after a week offline.
+	// Newer versions of Consul use this file to refuse to start after a week offline.
 	return os.RemoveAll(filepath.Join(d.path, "consul", "server_metadata.json"))
 }
 

@@ -37,7 +37,7 @@ func TestDataDir_SurvivesWorkdirRemoval(t *testing.T) {
 	project := filepath.Dir(path)
 	output(t, exec.Command("git", "init", project))
 	if untracked := output(t, exec.Command("git", "-C", project, "status", "--short")); untracked != "" {
-		t.Errorf("a project around it would include %s", untracked)
+		t.Errorf("a git repository that contains the data directory would include %s", untracked)
 	}
 }
 
@@ -50,7 +50,7 @@ func TestDataDir_IsClosedToOtherUsers(t *testing.T) {
 	info, err := os.Stat(path)
 	must(t, err)
 	if mode := info.Mode().Perm(); mode != 0o700 {
-		t.Errorf("its mode is %o", mode)
+		t.Errorf("the data directory has mode %o, want 700", mode)
 	}
 }
 
@@ -65,7 +65,7 @@ func TestDataDir_LeavesAForeignDirectoryAlone(t *testing.T) {
 	info, err := os.Stat(path)
 	must(t, err)
 	if len(entries) != 1 || info.Mode().Perm() != 0o755 {
-		t.Errorf("it now has %v, and mode %v", entries, info.Mode())
+		t.Errorf("the directory has entries %v and mode %v, want it unchanged", entries, info.Mode())
 	}
 }
 

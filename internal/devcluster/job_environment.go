@@ -40,7 +40,8 @@ func currentJobEnvironment() (jobEnvironment, error) {
 	return jobEnvironment{user: self.Username, path: filepath.SplitList(os.Getenv("PATH"))}, nil
 }
 
-// tenantEnvironment keeps the directories of searchPath that a tenant's user can see.
+// tenantEnvironment returns the environment of jobs that run as a tenant's user. It keeps only the directories of
+// searchPath that such a user can see.
 func tenantEnvironment(searchPath, python string) jobEnvironment {
 	var e jobEnvironment
 	if python != "" && isPublicProgram(python) {

@@ -65,7 +65,7 @@ func (p Ports) ownerSocketAddress() *net.UnixAddr {
 func listenForOwner(p Ports) (*ownerSocket, error) {
 	listener, err := net.ListenUnix("unix", p.ownerSocketAddress())
 	if err != nil {
-		return nil, p.inUse(err)
+		return nil, p.inUseError(err)
 	}
 	return &ownerSocket{listener: listener, owner: ownerUID()}, nil
 }
@@ -109,12 +109,12 @@ func FindCredentials(ctx context.Context, p Ports) (Credentials, error) {
 	}
 	defer conn.Close()
 	// Any user can listen on the socket, so only root waits for a reply from another user.
-	listener, err := peerUID(conn)
+	listenerUID, err := peerUID(conn)
 	if err != nil {
 		return Credentials{}, err
 	}
-	if self := os.Geteuid(); listener != self && listener != 0 && self != 0 {
-		return Credentials{}, foreignCluster(p, listener)
+	if self := os.Geteuid(); listenerUID != self && listenerUID != 0 && self != 0 {
+		return Credentials{}, foreignClusterError(p, listenerUID)
 	}
 	ctx, cancel := context.WithTimeout(ctx, credentialsTimeout)
 	defer cancel()
@@ -125,13 +125,13 @@ func FindCredentials(ctx context.Context, p Ports) (Credentials, error) {
 		return Credentials{}, fmt.Errorf("the development cluster at %s did not answer: check the terminal in which gangd dev runs", p.GangdURL())
 	}
 	if reply.Credentials == nil || !reply.Credentials.valid() {
-		return Credentials{}, foreignCluster(p, reply.OwnerUID)
+		return Credentials{}, foreignClusterError(p, reply.OwnerUID)
 	}
 	reply.Credentials.Ports = p
 	return *reply.Credentials, nil
 }
 
-func foreignCluster(p Ports, owner int) error {
+func foreignClusterError(p Ports, owner int) error {
 	return fmt.Errorf("the development cluster at %s belongs to %s: ask that user for a GANGD_TOKEN, or start your own with gangd dev -base-port %d",
 		p.GangdURL(), userName(owner), p.nextBase())
 }

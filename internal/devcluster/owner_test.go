@@ -27,7 +27,7 @@ func serveCredentials(t *testing.T, gangdToken string) Credentials {
 
 func TestFindCredentials_ReturnsRunningClusterCredentials(t *testing.T) {
 	if _, err := FindCredentials(t.Context(), unusedPorts()); !errors.Is(err, ErrNoCluster) {
-		t.Errorf("without a cluster: %v", err)
+		t.Errorf("without a cluster: got %v, want ErrNoCluster", err)
 	}
 	want := serveCredentials(t, strings.Repeat("a", 64))
 	got, err := FindCredentials(t.Context(), want.Ports)
@@ -42,7 +42,7 @@ func TestFindCredentials_ReturnsRunningClusterCredentials(t *testing.T) {
 func TestFindCredentials_RefusesShellCode(t *testing.T) {
 	served := serveCredentials(t, strings.Repeat("a", 32)+"\necho injected")
 	if got, err := FindCredentials(t.Context(), served.Ports); err == nil {
-		t.Errorf("accepted %+v", got)
+		t.Errorf("FindCredentials accepted a token with shell code: %+v", got)
 	}
 }
 

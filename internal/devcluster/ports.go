@@ -13,7 +13,7 @@ const portRange = 200
 // Ports assigns a cluster's ports, with the offsets of terraform/dev.
 type Ports struct{ Base int }
 
-// Offsets from the base port.
+// These are the offsets of the agents' ports from the base port.
 const (
 	consulHTTP, consulSerf, consulRPC = 0, 1, 2
 	nomadHTTP, nomadRPC, nomadSerf    = 10, 11, 12
@@ -54,15 +54,15 @@ func (p Ports) checkFree(nodes int) error {
 	for _, offset := range offsets {
 		listener, err := net.Listen("tcp", p.address(offset))
 		if err != nil {
-			return p.inUse(err)
+			return p.inUseError(err)
 		}
 		listener.Close()
 	}
 	return nil
 }
 
-// inUse adds advice to an error from listening on a port.
-func (p Ports) inUse(err error) error {
+// inUseError adds advice to an error from listening on a port.
+func (p Ports) inUseError(err error) error {
 	return fmt.Errorf("%w\nAnother cluster may be running. Stop it, or choose other ports: gangd dev -base-port %d", err, p.nextBase())
 }
 

@@ -15,7 +15,8 @@ import (
 	"github.com/gangd/gangd/internal/node/gpulist"
 )
 
-// listTimeout allows for a driver without persistence mode, which takes seconds to initialize each GPU.
+// listTimeout limits the time to list the host's GPUs. It allows for an NVIDIA driver without persistence mode, which
+// takes seconds to initialize each GPU.
 const listTimeout = 2 * time.Minute
 
 // gangsPercent is how much of the host's CPU and memory the gangs get. The agents and the desktop need the rest.
@@ -28,7 +29,7 @@ func findRealGPUs(ctx context.Context, devicePlugin string) (gpulist.List, error
 	var list gpulist.List
 	cmd := exec.CommandContext(ctx, devicePlugin, gpulist.Argument)
 	cmd.WaitDelay = time.Second
-	out, err := run(cmd)
+	out, err := runScript(cmd)
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return list, fmt.Errorf("the NVIDIA driver did not answer within %v: check nvidia-smi and dmesg", listTimeout)
 	}
@@ -69,30 +70,30 @@ func WidestGang(list gpulist.List) (widest int) {
 	return widest
 }
 
-// share is the CPU and memory allotted to each real GPU. The templates' defaults suit GPU servers: with them, no gang
-// would fit on a workstation, and gangs on a large host would be OOM-killed despite free memory. Simulated nodes use
-// the zero share, which keeps those defaults.
-type share struct {
+// gpuShare is the CPU and memory allotted to each real GPU. The templates' defaults suit GPU servers: with them, no
+// gang would fit on a workstation, and gangs on a large host would be OOM-killed despite free memory. Simulated nodes
+// use the zero value, which keeps those defaults.
+type gpuShare struct {
 	gpus              int
 	cpuMHz, memoryMiB int
 }
 
 // measureShare waits for the node, and divides the CPU and memory that Nomad has detected among the GPUs.
-func (c *Cluster) measureShare(ctx context.Context, dir *workdir, nomad *nomadapi.Client) (share, error) {
+func (c *Cluster) measureShare(ctx context.Context, dir *workdir, nomad *nomadapi.Client) (gpuShare, error) {
 	if err := c.awaitNomadNodes(ctx, dir); err != nil {
-		return share{}, err
+		return gpuShare{}, err
 	}
 	query := &nomadapi.QueryOptions{Params: map[string]string{"resources": "true"}}
 	nodes, _, err := nomad.Nodes().List(query.WithContext(ctx))
 	if err != nil {
-		return share{}, err
+		return gpuShare{}, err
 	}
 	if len(nodes) != 1 || nodes[0].NodeResources == nil {
-		return share{}, errors.New("the node's CPU and memory are missing from Nomad's answer")
+		return gpuShare{}, errors.New("the node's CPU and memory are missing from Nomad's answer")
 	}
 	resources := nodes[0].NodeResources
 	gpus := len(c.realGPUs.GPUs)
-	return share{
+	return gpuShare{
 		gpus:      gpus,
 		cpuMHz:    int(resources.Cpu.CpuShares) * gangsPercent / 100 / gpus,
 		memoryMiB: int(resources.Memory.MemoryMB) * gangsPercent / 100 / gpus,
@@ -100,14 +101,14 @@ func (c *Cluster) measureShare(ctx context.Context, dir *workdir, nomad *nomadap
 }
 
 // perGPUVariables returns HCL variables for the templates "jobspec" and "custom".
-func (s share) perGPUVariables() string {
-	if s == (share{}) {
+func (s gpuShare) perGPUVariables() string {
+	if s == (gpuShare{}) {
 		return ""
 	}
 	return fmt.Sprintf("cpu_per_gpu = %d\nmemory_per_gpu = %d\n", s.cpuMHz, s.memoryMiB)
 }
 
 // checkVariables returns HCL variables for the template of `gangd check`, whose memory defaults to 0.
-func (s share) checkVariables() string {
+func (s gpuShare) checkVariables() string {
 	return fmt.Sprintf("memory = %d\n", s.gpus*s.memoryMiB)
 }

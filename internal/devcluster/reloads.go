@@ -53,7 +53,7 @@ func (f *reloadFilter) copyTo(out io.Writer) {
 			f.selected = reloadMessage.MatchString(f.line)
 		}
 		if f.selected {
-			_, _ = io.WriteString(out, f.line) // the log file still has it
+			_, _ = io.WriteString(out, f.line) // if this fails, the line is still in the log file
 		}
 		f.line = ""
 	}

@@ -41,10 +41,10 @@ func (w *workdir) ownerEnvironment() string {
 
 func (w *workdir) secretPath(name string) string { return filepath.Join(w.path, "secrets", name) }
 
-// script returns the command `NAME VERB DIRECTORY ARGS...`. It runs in the cluster's directory and
-// without a terminal, so that Ctrl-C does not reach it and the cleaner finds it.
+// script returns the command `NAME VERB DIRECTORY ARGS...`. The command runs without a terminal, so that Ctrl-C does
+// not reach it. It runs in the cluster's directory, which is how the cleaner finds it.
 func (w *workdir) script(ctx context.Context, name, verb string, args ...string) *exec.Cmd {
-	// Through bash, because the temporary directory may be mounted noexec.
+	// Run the script through bash, because the temporary directory may be mounted noexec.
 	cmd := exec.CommandContext(ctx, "bash", append([]string{filepath.Join(w.path, name), verb, w.path}, args...)...)
 	cmd.Dir = w.path
 	cmd.WaitDelay = time.Second
@@ -52,8 +52,8 @@ func (w *workdir) script(ctx context.Context, name, verb string, args ...string)
 	return cmd
 }
 
-// run returns a script's output. If the script fails, the error is its message.
-func run(script *exec.Cmd) (string, error) {
+// runScript runs a script and returns its output. If the script fails, the error is what it wrote to standard error.
+func runScript(script *exec.Cmd) (string, error) {
 	out, err := script.Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && len(exit.Stderr) > 0 {
 		return "", errors.New(strings.TrimSpace(string(exit.Stderr)))
@@ -70,35 +70,35 @@ type agent struct {
 	arguments                   []string
 }
 
-// start starts an agent, and waits until it responds.
-func (w *workdir) start(ctx context.Context, a agent) error {
+// startAgent starts an agent, and waits until it responds.
+func (w *workdir) startAgent(ctx context.Context, a agent) error {
 	const sameUser = ""
-	cmd := w.script(ctx, "agent.sh", "create", append([]string{a.name, a.kind, w.bin(), a.address, sameUser}, a.arguments...)...)
+	cmd := w.script(ctx, "agent.sh", "create", append([]string{a.name, a.kind, w.binDir(), a.address, sameUser}, a.arguments...)...)
 	environment := w.environment()
 	if a.kind == "gangd" {
 		environment = w.ownerEnvironment()
 	}
 	cmd.Env = append(cmd.Environ(), "AGENT_CONFIG="+a.config, "AGENT_ENVIRONMENT="+environment)
-	_, err := run(cmd)
+	_, err := runScript(cmd)
 	return err
 }
 
 // await waits for one of cluster.sh's conditions.
 func (w *workdir) await(ctx context.Context, condition string, args ...string) error {
-	_, err := run(w.script(ctx, "cluster.sh", condition, args...))
+	_, err := runScript(w.script(ctx, "cluster.sh", condition, args...))
 	return err
 }
 
-// access runs a step of access.sh.
-func (w *workdir) access(ctx context.Context, step string, args ...string) error {
-	_, err := run(w.script(ctx, "access.sh", step, args...))
+// runAccessScript runs a step of access.sh.
+func (w *workdir) runAccessScript(ctx context.Context, step string, args ...string) error {
+	_, err := runScript(w.script(ctx, "access.sh", step, args...))
 	return err
 }
 
-// watch returns an error when ctx ends, or when an agent exits other than through agent.sh.
+// watch blocks until ctx ends, or until an agent exits that agent.sh did not stop. It always returns an error.
 func (w *workdir) watch(ctx context.Context) error {
-	_, err := run(w.script(ctx, "agent.sh", "watch"))
+	_, err := runScript(w.script(ctx, "agent.sh", "watch"))
 	return cmp.Or(err, errors.New("agent.sh watch was interrupted"))
 }
 
-func (w *workdir) bin() string { return filepath.Join(w.path, "bin") }
+func (w *workdir) binDir() string { return filepath.Join(w.path, "bin") }

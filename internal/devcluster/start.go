@@ -48,11 +48,11 @@ func (c *Cluster) start(ctx context.Context, dir *workdir, socket *ownerSocket, 
 	}
 	socket.serve(info.Credentials)
 	if c.options.Classifier {
-		if err := dir.classifier(ctx, progress, "run", c.options.Ports.NomadURL()); err != nil {
+		if err := dir.runClassifierScript(ctx, progress, "run", c.options.Ports.NomadURL()); err != nil {
 			return info, err
 		}
 	}
-	pid, err := run(dir.script(ctx, "agent.sh", "pid", gangdName))
+	pid, err := runScript(dir.script(ctx, "agent.sh", "pid", gangdName))
 	if err == nil {
 		info.AgentPID, err = strconv.Atoi(pid)
 	}
@@ -82,18 +82,18 @@ func (c *Cluster) startServers(ctx context.Context, dir *workdir, configs map[st
 	ports := c.options.Ports
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error {
-		return dir.start(ctx, agent{name: consulName, kind: "consul", address: ports.address(consulHTTP), config: configs[consulName]})
+		return dir.startAgent(ctx, agent{name: consulName, kind: "consul", address: ports.address(consulHTTP), config: configs[consulName]})
 	})
 	group.Go(func() error {
 		server := agent{name: serverName, kind: "nomad", address: ports.address(nomadHTTP), config: configs[serverName]}
-		if err := dir.start(ctx, server); err != nil {
+		if err := dir.startAgent(ctx, server); err != nil {
 			return err
 		}
 		// A Nomad client that is refused waits 15 seconds or more before it tries again.
 		if err := dir.await(ctx, "elected", server.address); err != nil {
 			return err
 		}
-		return dir.access(ctx, "bootstrap", dir.bin(), server.address)
+		return dir.runAccessScript(ctx, "bootstrap", dir.binDir(), server.address)
 	})
 	return group.Wait()
 }
@@ -114,14 +114,14 @@ func (c *Cluster) startNodesAndGangd(ctx context.Context, dir *workdir, configs 
 		if err := c.registerTemplates(ctx, dir, nomad); err != nil {
 			return fmt.Errorf("register the templates: %w", err)
 		}
-		if err := dir.start(ctx, gangd); err != nil {
+		if err := dir.startAgent(ctx, gangd); err != nil {
 			return err
 		}
-		return dir.access(ctx, "admit", dir.bin(), gangd.address, strconv.Itoa(c.options.Nodes))
+		return dir.runAccessScript(ctx, "admit", dir.binDir(), gangd.address, strconv.Itoa(c.options.Nodes))
 	})
 	for i := range c.options.Nodes {
 		client := agent{name: clientName(i), kind: "nomad", address: ports.address(firstClientHTTP + i), config: configs[clientName(i)]}
-		group.Go(func() error { return dir.start(ctx, client) })
+		group.Go(func() error { return dir.startAgent(ctx, client) })
 	}
 	return group.Wait()
 }
@@ -132,7 +132,7 @@ func (c *Cluster) awaitNodes(ctx context.Context, dir *workdir) error {
 	nodes := strconv.Itoa(c.options.Nodes)
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return c.awaitNomadNodes(ctx, dir) })
-	group.Go(func() error { return dir.await(ctx, "serving", dir.bin(), ports.address(gangdHTTP), nodes) })
+	group.Go(func() error { return dir.await(ctx, "serving", dir.binDir(), ports.address(gangdHTTP), nodes) })
 	return group.Wait()
 }
 
@@ -141,5 +141,5 @@ func (c *Cluster) awaitNomadNodes(ctx context.Context, dir *workdir) error {
 	if c.options.RealGPUs {
 		gpus = 1 // Nomad learns of all GPUs together, and the others may be unhealthy
 	}
-	return dir.await(ctx, "nodes", dir.bin(), c.options.Ports.address(nomadHTTP), strconv.Itoa(c.options.Nodes), strconv.Itoa(gpus))
+	return dir.await(ctx, "nodes", dir.binDir(), c.options.Ports.address(nomadHTTP), strconv.Itoa(c.options.Nodes), strconv.Itoa(gpus))
 }

@@ -21,7 +21,7 @@ func (c *Cluster) registerTemplates(ctx context.Context, dir *workdir, nomad *no
 	if err != nil {
 		return err
 	}
-	var perGPU share
+	var perGPU gpuShare
 	if o.RealGPUs {
 		perGPU, err = c.measureShare(ctx, dir, nomad)
 		if err != nil {
@@ -32,7 +32,7 @@ func (c *Cluster) registerTemplates(ctx context.Context, dir *workdir, nomad *no
 		{JobHCL: jobspecs.ReferenceTemplate, Variables: fmt.Sprintf("park_mib = %d", o.ParkMiB)},
 		{JobHCL: jobspecs.CustomTemplate, Variables: perGPU.perGPUVariables()},
 		{JobHCL: jobspecs.JobspecTemplate, Variables: environment.variables() + perGPU.perGPUVariables()},
-		{JobHCL: jobspecs.CheckTemplate(), Variables: perGPU.checkVariables() + `user = ""`}, // the user whose PATH has the interpreter
+		{JobHCL: jobspecs.CheckTemplate(), Variables: perGPU.checkVariables() + `user = ""`}, // run as the cluster's user, whose PATH has the interpreter
 	} {
 		job, err := nomad.Jobs().ParseHCLOpts(&template)
 		if err != nil {
@@ -50,12 +50,12 @@ const shippedMeta = "registered_by_gangd_dev"
 
 // registerUnlessReplaced registers a shipped template, unless the owner has replaced it in an earlier run.
 func registerUnlessReplaced(ctx context.Context, nomad *nomadapi.Client, job *nomadapi.Job) error {
-	kept, _, err := nomad.Jobs().Info(*job.ID, new(nomadapi.QueryOptions).WithContext(ctx))
-	answer, _ := errors.AsType[nomadapi.UnexpectedResponseError](err)
+	existing, _, err := nomad.Jobs().Info(*job.ID, new(nomadapi.QueryOptions).WithContext(ctx))
+	responseErr, _ := errors.AsType[nomadapi.UnexpectedResponseError](err)
 	switch {
-	case err == nil && kept.Meta[shippedMeta] == "":
+	case err == nil && existing.Meta[shippedMeta] == "":
 		return nil
-	case err != nil && answer.StatusCode() != http.StatusNotFound:
+	case err != nil && responseErr.StatusCode() != http.StatusNotFound:
 		return err
 	}
 	job.SetMeta(shippedMeta, "true")

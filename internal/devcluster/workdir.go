@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// cleanupTimeout allows for the five minutes that gangs get to save, if the data is kept.
+// cleanupTimeout limits the cleaner's run time. It allows for the five minutes that gangs get to save, if the data is kept.
 const cleanupTimeout = 8 * time.Minute
 
 //go:embed cleanup.sh
@@ -23,15 +23,15 @@ var cleanupScript string
 // usableTempDir matches paths that are short enough for Unix sockets, and need no quoting in HCL, URLs or PATH.
 var usableTempDir = regexp.MustCompile(`^/[\w./-]{1,39}$`)
 
-// workdir is a cluster's temporary directory. A separate process removes it, with everything
-// that runs in it, when a pipe closes. That happens even if this process is killed.
+// workdir is a cluster's temporary directory. A separate process, the cleaner, removes the directory and stops
+// everything that runs in it when the cleaner's standard input closes. That happens even if this process is killed.
 type workdir struct {
-	path    string
-	ports   Ports
-	data    *dataDir
-	cleaner *exec.Cmd
-	pipe    io.WriteCloser
-	output  bytes.Buffer
+	path          string
+	ports         Ports
+	data          *dataDir
+	cleaner       *exec.Cmd
+	cleanerStdin  io.WriteCloser
+	cleanerStderr bytes.Buffer
 }
 
 // newWorkdir creates a cluster's directory. data may be nil.
@@ -41,7 +41,7 @@ func newWorkdir(ports Ports, data *dataDir) (*workdir, error) {
 	}
 	w := &workdir{path: data.lastWorkdir(), ports: ports, data: data}
 	if w.path != "" {
-		return w, w.prepare() // its nodes continue their uploads
+		return w, w.prepare() // reuse the directory, so that its nodes continue their uploads
 	}
 	parent := os.TempDir()
 	if !usableTempDir.MatchString(parent) {
@@ -92,7 +92,7 @@ func (w *workdir) populate() error {
 		errs = append(errs, os.MkdirAll(filepath.Join(w.path, name), mode))
 	}
 	if os.Geteuid() == 0 {
-		// Tasks run as other users.
+		// Tasks run as other users, who must be able to enter the directory and write to tmp.
 		errs = append(errs, os.Chmod(w.path, 0o711), os.Chmod(filepath.Join(w.path, "tmp"), os.ModeSticky|0o777))
 	}
 	if w.data == nil {
@@ -107,13 +107,13 @@ func (w *workdir) startCleaner() (err error) {
 	w.cleaner = exec.Command("bash", "-c", cleanupScript, "cleanup", w.path)
 	if w.data != nil {
 		w.cleaner.Args = append(w.cleaner.Args, filepath.Join(w.data.path, workdirLink))
-		w.cleaner.ExtraFiles = []*os.File{w.data.lock} // held until the servers have exited
+		w.cleaner.ExtraFiles = []*os.File{w.data.lock} // the cleaner holds the lock until the servers have exited
 	}
 	w.cleaner.Dir = "/"
-	w.cleaner.Stderr = &w.output
-	w.cleaner.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // out of reach of Ctrl-C
+	w.cleaner.Stderr = &w.cleanerStderr
+	w.cleaner.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // a session of its own keeps Ctrl-C from reaching the cleaner
 	w.cleaner.WaitDelay = time.Second
-	w.pipe, err = w.cleaner.StdinPipe()
+	w.cleanerStdin, err = w.cleaner.StdinPipe()
 	if err != nil {
 		return err
 	}
@@ -130,17 +130,18 @@ func (w *workdir) remove(keepLogs bool) error {
 		"with as many nodes, before that directory is deleted", w.data.path, w.path)
 }
 
+// runCleaner tells the waiting cleaner to remove the cluster, and waits for it to exit.
 func (w *workdir) runCleaner(keepLogs bool) error {
-	fmt.Fprintln(w.pipe, keepLogs) // Wait reports the error if the cleaner has exited
+	fmt.Fprintln(w.cleanerStdin, keepLogs) // Wait reports the error if the cleaner has exited
 	limit := time.AfterFunc(cleanupTimeout, func() { w.cleaner.Process.Kill() })
 	defer limit.Stop()
 	if err := w.cleaner.Wait(); err != nil {
-		return fmt.Errorf("clean up %s: %w: %s", w.path, err, bytes.TrimSpace(w.output.Bytes()))
+		return fmt.Errorf("clean up %s: %w: %s", w.path, err, bytes.TrimSpace(w.cleanerStderr.Bytes()))
 	}
 	return nil
 }
 
 // stopSaving makes remove stop waiting for gangs to save.
 func (w *workdir) stopSaving() {
-	_ = w.cleaner.Process.Signal(syscall.SIGUSR1) // it may have finished
+	_ = w.cleaner.Process.Signal(syscall.SIGUSR1) // this fails only if the cleaner has already exited
 }

@@ -183,7 +183,7 @@ func (c *Client) LaneJobIDs(ctx context.Context) (map[gang.LaneID]string, error)
 	return ids, err
 }
 
-// laneJobBuilder lists the jobs of all lanes, without their allocations, and returns the Raft index of the list.
+// laneJobs lists the jobs of all lanes, without their allocations, and returns the Raft index of the list.
 func (c *Client) laneJobs(ctx context.Context) ([]LaneJob, uint64, error) {
 	var found []laneJobBuilder
 	// Nomad sorts the list by ID, so a parent's children directly follow it.

@@ -13,7 +13,7 @@ import (
 
 const lineWidth = 140
 
-// Entry describes one attribute or variable. Empty facts are omitted.
+// Entry describes one attribute or variable. Facts are short notes, such as its type and default, and empty ones are omitted.
 type Entry struct {
 	Name  string
 	Facts []string

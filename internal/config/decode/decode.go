@@ -17,7 +17,7 @@ type Func[T any] = func(value any) (T, error)
 // Setter decodes a value and stores it.
 type Setter = func(value any) error
 
-// Into stores the result of f. An invalid value leaves the destination unchanged.
+// Into returns a setter that stores the result of f in destination. An invalid value leaves the destination unchanged.
 func Into[T any](destination *T, f Func[T]) Setter {
 	return func(v any) error {
 		result, err := f(v)
@@ -28,7 +28,7 @@ func Into[T any](destination *T, f Func[T]) Setter {
 	}
 }
 
-// Then converts the result of f.
+// Then returns a decoder that passes the result of f through convert.
 func Then[T, U any](f Func[T], convert func(T) (U, error)) Func[U] {
 	return func(v any) (zero U, _ error) {
 		result, err := f(v)
@@ -39,12 +39,12 @@ func Then[T, U any](f Func[T], convert func(T) (U, error)) Func[U] {
 	}
 }
 
-// Check validates the result of f.
+// Check returns a decoder that validates the result of f with check.
 func Check[T any](f Func[T], check func(T) error) Func[T] {
 	return Then(f, func(result T) (T, error) { return result, check(result) })
 }
 
-// Where requires the result of f to satisfy valid. The error's format has one verb, for the result.
+// Where returns a decoder that fails unless the result of f satisfies valid. The error's format has one verb, for the result.
 func Where[T any](f Func[T], valid func(T) bool, format string) Func[T] {
 	return Check(f, func(result T) error {
 		if !valid(result) {
@@ -54,7 +54,7 @@ func Where[T any](f Func[T], valid func(T) bool, format string) Func[T] {
 	})
 }
 
-// Expect replaces every error of f by a message.
+// Expect returns a decoder that replaces every error of f with message.
 func Expect[T any](f Func[T], message string) Func[T] {
 	return func(v any) (T, error) {
 		result, err := f(v)
@@ -65,14 +65,15 @@ func Expect[T any](f Func[T], message string) Func[T] {
 	}
 }
 
-// Pointer is for attributes whose zero value differs from their absence.
+// Pointer returns a decoder that yields a pointer to the result of f. It is for attributes whose zero value differs
+// from their absence.
 func Pointer[T any](f Func[T]) Func[*T] {
 	return Then(f, func(result T) (*T, error) { return &result, nil })
 }
 
 // List decodes each element of a list. The message is the error for any other value. An empty list gives nil.
 func List[T any](element Func[T], message string) Func[[]T] {
-	return Then(typed[[]any](message), func(values []any) (list []T, _ error) {
+	return Then(ofType[[]any](message), func(values []any) (list []T, _ error) {
 		for _, v := range values {
 			one, err := element(v)
 			if err != nil {
@@ -107,7 +108,8 @@ func Entries[T any](entry func(key string, value any) (T, error), example string
 	}
 }
 
-func typed[T any](message string) Func[T] {
+// ofType returns a decoder that accepts only values of type T, and fails with message for any other.
+func ofType[T any](message string) Func[T] {
 	return func(v any) (T, error) {
 		result, ok := v.(T)
 		if !ok {

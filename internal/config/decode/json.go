@@ -14,7 +14,7 @@ import (
 const MaxNesting = 100
 
 // Object encodes an object as JSON.
-var Object = Then(typed[map[string]any](`must be an object, such as { prompt = "a red ball" }`),
+var Object = Then(ofType[map[string]any](`must be an object, such as { prompt = "a red ball" }`),
 	func(object map[string]any) (json.RawMessage, error) { return JSON(object) })
 
 // Struct decodes a value by the JSON field names of T. Its error quotes nothing, because the value may be secret.

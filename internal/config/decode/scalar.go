@@ -15,15 +15,15 @@ import (
 // MaxCount is the limit for counts that have no more specific one.
 const MaxCount = 1_000_000
 
-// Decoders of the basic types. They never convert: "1" is not a number.
+// These functions decode the basic types. They never convert between types, so "1" is not a number.
 var (
-	Text   = typed[string]("must be a string in quotes")
+	Text   = ofType[string]("must be a string in quotes")
 	Texts  = Expect(List(Text, ""), `must be a list of strings, such as ["a", "b"]`)
-	Bool   = typed[bool]("must be true or false")
-	number = typed[*big.Float]("must be a number, without quotes")
+	Bool   = ofType[bool]("must be true or false")
+	number = ofType[*big.Float]("must be a number, without quotes")
 )
 
-// NonEmpty rejects the empty string, which would be mistaken for an absent attribute.
+// NonEmpty decodes a string. It rejects the empty string, which would be mistaken for an absent attribute.
 func NonEmpty(v any) (string, error) {
 	if v == "" {
 		return "", errors.New("must not be empty")
@@ -112,7 +112,7 @@ func Duration(v any) (time.Duration, error) {
 
 // MiB decodes a size in MiB. It rounds down, so that "80GB" does not request more than an 80 GB card has.
 func MiB(limit int) Func[int] {
-	return Then(typed[string](`must be a size in quotes, such as "60GiB" or "80GB"`), func(s string) (int, error) {
+	return Then(ofType[string](`must be a size in quotes, such as "60GiB" or "80GB"`), func(s string) (int, error) {
 		mib, ok := gang.ParseMiB(s)
 		switch {
 		case !ok:
@@ -124,5 +124,5 @@ func MiB(limit int) Func[int] {
 	})
 }
 
-// Size decodes up to 1 TiB, in MiB.
+// Size decodes a size of up to 1 TiB, and returns it in MiB.
 var Size = MiB(1 << 20)

@@ -10,7 +10,7 @@ type Setting struct {
 	// Parent is the path of the enclosing block without labels, such as "videos.model". It is empty at the top level.
 	Parent string
 	Name   string
-	// Block distinguishes a block without labels from an attribute.
+	// Block is true for a block without labels, and false for an attribute.
 	Block bool
 	// Instead tells the operator what to write, in whole sentences.
 	Instead string
@@ -22,6 +22,7 @@ const Driver = "gangd-driver"
 // DriverAttribute is the node attribute in which the driver reports the messages of its removed settings.
 const DriverAttribute = "driver.gang.removed_settings"
 
+// release is the version of gangd that removed the settings.
 const release = "0.6"
 
 const noEffect = "Delete it: it had no effect."
