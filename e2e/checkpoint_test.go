@@ -15,9 +15,9 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// checkpoints disturbs running gangs of 16 GPUs on three nodes. Each must resume from a checkpoint, and produce the
-// same video as an undisturbed run.
-func checkpoints(t *testing.T, c *testCluster) {
+// testCheckpoints disturbs running gangs of 16 GPUs on three nodes. Each must resume from a checkpoint, and produce
+// the same video as an undisturbed run.
+func testCheckpoints(t *testing.T, c *testCluster) {
 	want := c.awaitState(c.submit(savingGang("undisturbed", 0)), time.Minute, gang.Succeeded).Artifact.SHA256
 	for _, s := range []struct {
 		name    string
@@ -27,9 +27,9 @@ func checkpoints(t *testing.T, c *testCluster) {
 		steps int
 	}{
 		{"a rank is killed", (*testCluster).killOneRank, "", 8},
-		{"a more urgent gang comes", (*testCluster).preemptGang, "preempted", 0},
+		{"a higher tier preempts", (*testCluster).preemptGang, "preempted", 0},
 		{"a node is drained through Nomad", (*testCluster).drainGangNode, "drained", 0},
-		{"a spot node is taken away", (*testCluster).sendSpotNotice, "spot", 0},
+		{"a spot node is reclaimed", (*testCluster).sendSpotNotice, "spot", 0},
 	} {
 		t.Run(s.name, func(t *testing.T) {
 			c := c.with(t)
@@ -37,23 +37,23 @@ func checkpoints(t *testing.T, c *testCluster) {
 			id := c.submit(savingGang("film", 250*time.Millisecond, slowFirstAttempt(8)))
 			first := c.awaitFirstCheckpoint(id)
 			s.disturb(c, first)
-			c.eventually(waitTimeout, "it runs again", func() string {
+			c.eventually(waitTimeout, "the gang runs again", func() string {
 				if now := c.status(id); now.Attempt < 2 || now.State != gang.Running && !now.State.Terminal() {
-					return fmt.Sprintf("it is %s at attempt %d: %s%s", now.State, now.Attempt, now.Why, now.Reason)
+					return fmt.Sprintf("the gang is %s at attempt %d: %s%s", now.State, now.Attempt, now.Why, now.Reason)
 				}
 				return ""
 			})
 			done := c.awaitState(id, time.Minute, gang.Succeeded)
 			if done.Artifact.SHA256 != want {
-				c.t.Errorf("attempt %d made the video %s, undisturbed it is %s", done.Attempt, done.Artifact.SHA256, want)
+				c.t.Errorf("attempt %d produced the video %s, want %s as in the undisturbed run", done.Attempt, done.Artifact.SHA256, want)
 			}
 			a := c.status(id).Attempts[0]
 			t.Logf("the first attempt ended by %q, %s, after step %d was saved; %.1f GPU-s were lost: %s", a.Cause, a.Mode, a.SavedStep, float64(a.LostGPUMillis)/1000, a.Why)
 			if a.Cause != s.cause || a.SavedStep == 0 {
-				t.Errorf("it is kept as %+v", a)
+				t.Errorf("the first attempt is recorded as %+v, want the disturbance as its cause and a saved step", a)
 			}
 			c.awaitIdle(waitTimeout)
-			c.deletesCheckpoints()
+			c.deleteCheckpoints()
 		})
 	}
 }
@@ -68,12 +68,12 @@ func savingGang(name string, step time.Duration, params ...string) string {
 func (c *testCluster) awaitFirstCheckpoint(id gang.ID) ganginfo.Status {
 	c.t.Helper()
 	var s ganginfo.Status
-	c.eventually(waitTimeout, "it has saved its state", func() string {
+	c.eventually(waitTimeout, "the gang has a checkpoint", func() string {
 		s = c.status(id)
 		if s.State == gang.Running && len(s.Saved) > 0 {
 			return ""
 		}
-		return fmt.Sprintf("it is %s, at %+v: %s%s", s.State, s.Progress, s.Why, s.Reason)
+		return fmt.Sprintf("the gang is %s, at %+v: %s%s", s.State, s.Progress, s.Why, s.Reason)
 	})
 	return s
 }
@@ -85,9 +85,9 @@ func (c *testCluster) killOneRank(s ganginfo.Status) {
 func (c *testCluster) preemptGang(s ganginfo.Status) {
 	c.awaitPreemptible(s.ID)
 	requested := time.Now()
-	id := c.submit(gangFile("urgent", shape(16, 8, `tier = "interactive"`, "checkpoint {}"), brief))
+	id := c.submit(gangFile("urgent", shape(16, 8, `tier = "interactive"`, "checkpoint {}"), briefParams))
 	c.awaitState(id, waitTimeout, gang.Running, gang.Finishing, gang.Succeeded)
-	c.t.Logf("the urgent gang ran %s after it was asked for", time.Since(requested).Round(time.Millisecond))
+	c.t.Logf("the urgent gang ran %s after its submission", time.Since(requested).Round(time.Millisecond))
 }
 
 func (c *testCluster) drainGangNode(s ganginfo.Status) {
@@ -104,19 +104,19 @@ func (c *testCluster) sendSpotNotice(s ganginfo.Status) {
 	notice := filepath.Join(c.dir, node, "spot")
 	must(c.t, os.WriteFile(notice, []byte(within.String()+" the price rose\n"), 0o644))
 	c.t.Cleanup(func() { must(c.t, os.Remove(notice)) })
-	c.eventually(within, "nothing is left there", func() string {
+	c.eventually(within, "the spot node is leaving and unused", func() string {
 		for _, n := range c.nodes() {
 			inUse := slices.ContainsFunc(n.GPUs, func(g client.GPUStatus) bool { return g.Lane != "" })
 			if n.Name == node && (n.State != client.NodeLeaving || inUse) {
-				return fmt.Sprintf("it is %s (%s), in use: %t", n.State, n.Why, inUse)
+				return fmt.Sprintf("the node is %s (%s), in use: %t", n.State, n.Why, inUse)
 			}
 		}
 		return ""
 	})
 }
 
-// deletesCheckpoints deletes the ended gangs that have checkpoints, and expects nothing of those to remain.
-func (c *testCluster) deletesCheckpoints() {
+// deleteCheckpoints deletes the ended gangs that have checkpoints, and waits until their checkpoints are gone.
+func (c *testCluster) deleteCheckpoints() {
 	c.t.Helper()
 	c.eventually(waitTimeout, "checkpoints are removed", func() string {
 		left, err := os.ReadDir(filepath.Join(filepath.Dir(c.dir), "blob", "checkpoints"))

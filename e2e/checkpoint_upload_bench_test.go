@@ -35,13 +35,13 @@ func BenchmarkCheckpointUpload(b *testing.B) {
 	began := sync.OnceValue(time.Now)
 	server.Plan(http.MethodGet, slices.Repeat([]blobtest.Fault{func(server http.Handler, w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Query().Get("prefix"), "/files/") {
-			began() // the keeper lists the pool once the save has settled, before it hashes the files
+			began() // the keeper lists the stored files once the save has settled, before it hashes the new ones
 		}
 		server.ServeHTTP(w, r)
 	}}, 100_000)...)
 	vars := map[string]string{"blob_url": server.URL + "&anonymous=true"}
-	c := start(b, options{base: *largeCheckpointPort, clients: 1, vars: vars})
-	c.shellTemplate("eight", eightLargeFiles, "")
+	c := startCluster(b, clusterOptions{basePort: *largeCheckpointPort, clients: 1, vars: vars})
+	c.registerShellTemplate("eight", eightLargeFiles, "")
 	id := c.submit(withTemplate("eight", gangFile("eight", shape(1, 1, "checkpoint {}"), "")))
 	c.awaitCheckpointAfter(id, 0)
 

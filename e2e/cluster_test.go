@@ -27,36 +27,36 @@ import (
 
 var everything = flag.Bool("everything", false, "add the long and the exhaustive cases, as make soak does")
 
-// options configures a test's cluster.
-type options struct {
-	// base is the first of the cluster's 200 ports. Concurrent clusters need separate ranges.
-	base    int
-	clients int
-	agents  int // gangd agents; 0 means 1
-	vars    map[string]string
+// clusterOptions configures a test's cluster.
+type clusterOptions struct {
+	// basePort is the first of the cluster's 200 ports. Concurrent clusters need separate ranges.
+	basePort int
+	clients  int
+	agents   int // gangd agents; 0 means 1
+	vars     map[string]string
 	// env is added to the environment of the agents.
 	env []string
 }
 
 // testCluster is a dev cluster that a test started.
 type testCluster struct {
-	t      testing.TB
-	root   string // the repository
-	dir    string // data_dir of terraform/dev
-	gangd  string // HTTP address
-	nomad  *nomadapi.Client
-	env    []string
-	client http.Client
-	bin    string // directory of the programs
+	t        testing.TB
+	root     string // the repository's root
+	dir      string // data_dir of terraform/dev
+	gangdURL string // the HTTP address of the agent that receives the test's requests
+	nomad    *nomadapi.Client
+	env      []string
+	client   http.Client
+	bin      string // directory of the programs
 	// blobURL locates the blob store.
 	blobURL string
 	// closesIdleLanes makes awaitIdle stop idle lanes instead of waiting for lane_idle.
 	closesIdleLanes bool
 }
 
-// start applies terraform/dev and registers the reference template. The cluster is destroyed when the test ends, and
-// must leave nothing behind.
-func start(t testing.TB, o options) *testCluster {
+// startCluster applies terraform/dev and registers the reference template. The cluster is destroyed when the test
+// ends, and must leave nothing behind.
+func startCluster(t testing.TB, o clusterOptions) *testCluster {
 	t.Helper()
 	root, err := filepath.Abs("..")
 	must(t, err)
@@ -68,14 +68,14 @@ func start(t testing.TB, o options) *testCluster {
 	// Keep the path short, because the paths of the sockets below it are limited to 107 bytes.
 	dir, err := os.MkdirTemp("", "gangd-e2e-")
 	must(t, err)
-	c := &testCluster{t: t, root: root, dir: filepath.Join(dir, "c"), gangd: fmt.Sprintf("http://127.0.0.1:%d", o.base+150)}
+	c := &testCluster{t: t, root: root, dir: filepath.Join(dir, "c"), gangdURL: fmt.Sprintf("http://127.0.0.1:%d", o.basePort+150)}
 	c.bin = filepath.Join(root, ".bin")
 	c.blobURL = "file://" + filepath.Join(dir, "blob")
 	c.client.Timeout = 30 * time.Second
 	args := []string{"-auto-approve", "-input=false", "-no-color"}
 	vars := map[string]string{
 		"data_dir": c.dir, "blob_dir": filepath.Join(dir, "blob"), "bin_dir": filepath.Join(root, ".bin"),
-		"base_port": fmt.Sprint(o.base), "clients": fmt.Sprint(o.clients), "agents": fmt.Sprint(max(1, o.agents)), "log_level": "DEBUG", "lane_idle": "0s",
+		"base_port": fmt.Sprint(o.basePort), "clients": fmt.Sprint(o.clients), "agents": fmt.Sprint(max(1, o.agents)), "log_level": "DEBUG", "lane_idle": "0s",
 		"auth": "false",
 	}
 	for name, value := range o.vars {
@@ -85,7 +85,7 @@ func start(t testing.TB, o options) *testCluster {
 		args = append(args, "-var", name+"="+value)
 	}
 	if vars["production"] == "true" {
-		must(t, os.Chmod(dir, 0o711)) // for gangd's user
+		must(t, os.Chmod(dir, 0o711)) // so that gangd's user can enter it
 	}
 	terraform := func(verb string, args ...string) error {
 		cmd := exec.Command(filepath.Join(root, ".bin/terraform"), append([]string{"-chdir=" + filepath.Join(root, "terraform/dev"), verb}, args...)...)
@@ -111,16 +111,16 @@ func start(t testing.TB, o options) *testCluster {
 	})
 	began := time.Now()
 	must(t, terraform("apply", args...))
-	t.Logf("cluster with %d clients on ports from %d: %s", o.clients, o.base, time.Since(began).Round(100*time.Millisecond))
+	t.Logf("cluster with %d clients on ports from %d: %s", o.clients, o.basePort, time.Since(began).Round(100*time.Millisecond))
 
 	c.env = append(os.Environ(),
-		"GANGD_ADDR="+c.gangd, "NOMAD_ADDR="+fmt.Sprintf("http://127.0.0.1:%d", o.base+10), "CONSUL_HTTP_ADDR="+fmt.Sprintf("http://127.0.0.1:%d", o.base))
+		"GANGD_ADDR="+c.gangdURL, "NOMAD_ADDR="+fmt.Sprintf("http://127.0.0.1:%d", o.basePort+10), "CONSUL_HTTP_ADDR="+fmt.Sprintf("http://127.0.0.1:%d", o.basePort))
 	if vars["auth"] == "true" || vars["production"] == "true" {
 		c.loadCredentials()
 	}
 	if vars["production"] == "true" {
 		c.bin = filepath.Join(c.dir, "bin")
-		c.blobURL = fmt.Sprintf("s3://gangd?endpoint=http://127.0.0.1:%d", o.base+30)
+		c.blobURL = fmt.Sprintf("s3://gangd?endpoint=http://127.0.0.1:%d", o.basePort+30)
 	}
 	c.nomad, err = nomadapi.NewClient(c.nomadConfig(c.getenv("NOMAD_ADDR")))
 	must(t, err)
@@ -134,13 +134,13 @@ func (c *testCluster) requireServing() {
 	c.t.Helper()
 	for _, n := range c.nodes() {
 		if n.State != client.NodeReady && n.State != client.NodeSilent { // a busy machine delays heartbeats
-			c.t.Errorf("the cluster is up, and gangd says that %s is %s: %s", n.Name, n.State, n.Why)
+			c.t.Errorf("after the start, node %s is %s, want ready: %s", n.Name, n.State, n.Why)
 		}
 	}
 	var ready struct{ Leader string }
 	must(c.t, c.get("/readyz", &ready))
 	if ready.Leader == "" {
-		c.t.Error("the cluster is up, and gangd names no leader")
+		c.t.Error("after the start, /readyz names no leader")
 	}
 }
 
@@ -213,8 +213,8 @@ func (c *testCluster) run(command string, args ...string) string {
 	return out
 }
 
-// agent runs terraform/dev/agent.sh VERB for one agent: stop, kill, start, pid.
-func (c *testCluster) agent(verb, name string) string {
+// controlAgent runs terraform/dev/agent.sh for one gangd, Nomad or Consul agent. verb is stop, kill, start or pid.
+func (c *testCluster) controlAgent(verb, name string) string {
 	c.t.Helper()
 	out, err := exec.Command(filepath.Join(c.root, "terraform/dev/agent.sh"), verb, c.dir, name).CombinedOutput()
 	if err != nil {
@@ -225,22 +225,22 @@ func (c *testCluster) agent(verb, name string) string {
 
 // addressOf returns the HTTP address of a gangd agent.
 func (c *testCluster) addressOf(agent int) string {
-	port := strings.LastIndexByte(c.gangd, ':') + 1
-	first, _ := strconv.Atoi(c.gangd[port:])
-	return c.gangd[:port] + strconv.Itoa(first+2*agent)
+	port := strings.LastIndexByte(c.gangdURL, ':') + 1
+	first, _ := strconv.Atoi(c.gangdURL[port:])
+	return c.gangdURL[:port] + strconv.Itoa(first+2*agent)
 }
 
-// bearer sends a token with each request.
-type bearer string
+// bearerTransport is an http.RoundTripper that sends a token with each request.
+type bearerTransport string
 
-func (b bearer) RoundTrip(r *http.Request) (*http.Response, error) {
+func (b bearerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
 	r.Header.Set("Authorization", "Bearer "+string(b))
 	return http.DefaultTransport.RoundTrip(r)
 }
 
-// fault injects a GPU fault by appending a line to the fault file of a simulated node.
-func (c *testCluster) fault(node, line string) {
+// appendGPUFault injects a GPU fault by appending a line to the fault file of a simulated node.
+func (c *testCluster) appendGPUFault(node, line string) {
 	c.t.Helper()
 	f, err := os.OpenFile(filepath.Join(c.dir, node, "faults"), os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
 	must(c.t, err)
@@ -250,7 +250,7 @@ func (c *testCluster) fault(node, line string) {
 
 // get sends a GET request to the API, and decodes the response.
 func (c *testCluster) get(path string, into any) error {
-	resp, err := c.client.Get(c.gangd + path)
+	resp, err := c.client.Get(c.gangdURL + path)
 	if err != nil {
 		return err
 	}
@@ -270,11 +270,11 @@ func (c *testCluster) get(path string, into any) error {
 
 var errUnavailable = errors.New("503 Service Unavailable")
 
-// getFromLeader retries during an election, as clients do. Consul shares its disk with
-// the nodes, whose writes can stall it for long enough to depose the leader.
+// getFromLeader is like get, but retries during an election, as clients do. Any test can see an election: Consul
+// shares its disk with the nodes, whose writes can stall it for long enough to depose the leader.
 func (c *testCluster) getFromLeader(path string, into any) {
 	c.t.Helper()
-	c.eventually(waitTimeout, "a leader answers", func() string {
+	c.eventually(waitTimeout, "a leader responds", func() string {
 		err := c.get(path, into)
 		if errors.Is(err, errUnavailable) {
 			return err.Error()
@@ -306,7 +306,7 @@ func (c *testCluster) submit(file string) gang.ID {
 // cancel cancels a gang through the Go client, which retries during a failover. The gang may have ended already.
 func (c *testCluster) cancel(id gang.ID) {
 	c.t.Helper()
-	api, err := client.New(client.Config{Address: c.gangd, HTTPClient: &c.client, RetryTimeout: waitTimeout})
+	api, err := client.New(client.Config{Address: c.gangdURL, HTTPClient: &c.client, RetryTimeout: waitTimeout})
 	must(c.t, err)
 	// Cleanups call this after the test's context has ended.
 	if _, err := api.Cancel(context.Background(), string(id)); err != nil && client.ErrorCode(err) != client.CodeEnded {
@@ -333,15 +333,15 @@ func (c *testCluster) nodes() []client.NodeStatus {
 func (c *testCluster) eventually(within time.Duration, what string, done func() (missing string)) {
 	c.t.Helper()
 	for began := time.Now(); ; {
-		asked := time.Now()
+		pollStarted := time.Now()
 		missing := done()
 		if missing == "" {
 			return
 		}
 		if time.Since(began) > within {
-			c.t.Fatalf("%s: not within %s: %s", what, within, missing)
+			c.t.Fatalf("waiting for %q timed out after %s: %s", what, within, missing)
 		}
-		time.Sleep(min(20*time.Millisecond+time.Since(began)/25+3*time.Since(asked), 300*time.Millisecond))
+		time.Sleep(min(20*time.Millisecond+time.Since(began)/25+3*time.Since(pollStarted), 300*time.Millisecond))
 	}
 }
 
@@ -359,7 +359,7 @@ func (c *testCluster) awaitState(id gang.ID, within time.Duration, states ...gan
 		if s.State.Terminal() {
 			c.t.Fatalf("gang %s is %s: %s", id, s.State, s.Why)
 		}
-		return fmt.Sprintf("it is %s (attempt %d): %s%s", s.State, s.Attempt, s.Why, s.Reason)
+		return fmt.Sprintf("the gang is %s (attempt %d): %s%s", s.State, s.Attempt, s.Why, s.Reason)
 	})
 	return s
 }
@@ -374,13 +374,13 @@ func (c *testCluster) awaitIdle(within time.Duration) {
 		if jobs := c.laneJobs(); len(jobs) > 0 {
 			for _, job := range jobs {
 				if c.closesIdleLanes && strings.Contains(job, "/dispatch-") {
-					_, _, _ = c.nomad.Jobs().Deregister(job, false, nil) // repeated until it is gone
+					_, _, _ = c.nomad.Jobs().Deregister(job, false, nil) // the next poll retries after an error
 				}
 			}
 			return fmt.Sprintf("jobs are left in Nomad: %v", jobs)
 		}
 		if ranks := c.allRanks(); len(ranks) > 0 {
-			return fmt.Sprintf("%d runners live", len(ranks))
+			return fmt.Sprintf("%d runners are still running", len(ranks))
 		}
 		return ""
 	})

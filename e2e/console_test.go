@@ -24,23 +24,23 @@ const markup = "<img src=x><u>text</u>"
 // consoleTest holds one browser tab, and the gangs that it displays.
 type consoleTest struct {
 	*testCluster
-	tab    context.Context
-	faults *uitest.PageErrors
-	// Tenant studio owns all but the queued gang, which belongs to tenant research.
+	tab        context.Context
+	pageErrors *uitest.PageErrors
+	// Tenant studio owns all of these gangs except the queued one, which belongs to tenant research.
 	succeeded, failed, running, queued gang.ID
 }
 
-// console uses the operator console in Chromium, with two nodes and with tokens.
-func console(t *testing.T, cluster *testCluster) {
+// testConsole uses the operator console in Chromium, with two nodes and with tokens.
+func testConsole(t *testing.T, cluster *testCluster) {
 	c := &consoleTest{testCluster: cluster}
-	t.Cleanup(func() { c.awaitIdle(waitTimeout) }) // after its gangs are cancelled
+	t.Cleanup(func() { c.awaitIdle(waitTimeout) }) // runs after the cleanups that cancel the gangs
 	c.submitGangs()
 	tab, closeBrowser := uitest.Browser(t.Context())
 	defer closeBrowser()
 	faults, err := uitest.Watch(tab)
 	must(t, err)
 	c.tab = tab
-	c.faults = faults
+	c.pageErrors = faults
 
 	c.do("sign-in", uitest.On(uitest.Desktop), c.open(""), uitest.SignIn("wrong"), uitest.Shows("form", "invalid"))
 	c.do("overview", c.signIn("operator.token"), uitest.MapDrawn(), uitest.Shows(".legend", "studio 2"))
@@ -56,18 +56,18 @@ func console(t *testing.T, cluster *testCluster) {
 }
 
 func (c *consoleTest) submitGangs() {
-	c.succeeded = c.submitFor("studio", "draft", shape(2, 2), brief)
+	c.succeeded = c.submitFor("studio", "draft", shape(2, 2), briefParams)
 	c.awaitState(c.succeeded, waitTimeout, gang.Succeeded)
-	c.failed = c.submitFor("studio", "typo", shape(2, 2), brief+fmt.Sprintf("%q = 1", markup))
+	c.failed = c.submitFor("studio", "typo", shape(2, 2), briefParams+fmt.Sprintf("%q = 1", markup))
 	c.awaitState(c.failed, waitTimeout, gang.Failed)
-	c.running = c.submitFor("studio", "render", shape(2, 2, `estimate = "15m"`, `checkpoint { every = "2s" }`), small+"steps = 1000\nstep_ms = 900")
+	c.running = c.submitFor("studio", "render", shape(2, 2, `estimate = "15m"`, `checkpoint { every = "2s" }`), smallParams+"steps = 1000\nstep_ms = 900")
 	c.awaitState(c.running, waitTimeout, gang.Running)
-	c.queued = c.submitFor("research", "train", shape(16, 8, `tier = "background"`), long)
+	c.queued = c.submitFor("research", "train", shape(16, 8, `tier = "background"`), longParams)
 }
 
 func (c *consoleTest) submitFor(tenant, name, attributes, params string) gang.ID {
 	id := c.submit(gangFile(name, fmt.Sprintf("tenant = %q\n%s", tenant, attributes), params))
-	c.t.Cleanup(func() { _, _ = c.tryRun("gangd", "cancel", string(id)) }) // it may have ended
+	c.t.Cleanup(func() { _, _ = c.tryRun("gangd", "cancel", string(id)) }) // the gang may have ended
 	return id
 }
 
@@ -77,13 +77,13 @@ func (c *consoleTest) do(name string, steps ...uitest.Action) {
 	ctx, cancel := context.WithTimeout(c.tab, 2*waitTimeout)
 	defer cancel()
 	steps = append(steps, uitest.Absent("u, img[src=x]"), uitest.Shot(*screenshotDir, "console-"+name))
-	if err := errors.Join(chromedp.Do(ctx, chromedp.Steps(steps...)), c.faults.Err()); err != nil {
+	if err := errors.Join(chromedp.Do(ctx, chromedp.Steps(steps...)), c.pageErrors.Err()); err != nil {
 		c.t.Fatalf("%s: %v", name, err)
 	}
 }
 
 func (c *consoleTest) open(path string) uitest.Action {
-	return chromedp.Navigate(c.gangd + "/ui/cluster" + path)
+	return chromedp.Navigate(c.gangdURL + "/ui/cluster" + path)
 }
 
 func (c *consoleTest) openGang(id gang.ID) uitest.Action { return c.open("/gangs/" + string(id)) }
@@ -141,7 +141,7 @@ func (c *consoleTest) quarantineGPU() {
 	c.do("nodes", uitest.Click("nav", "Nodes"), uitest.Shows("h1", "Nodes"))
 	c.do("node", uitest.Click("table", node.Name), uitest.Click(row, "Quarantine"), uitest.Type("dialog input", markup), uitest.Confirm(), uitest.Shows(row, markup))
 	if gpu := c.nodes()[0].GPUs[7]; gpu.Healthy || !strings.Contains(gpu.Reason, markup) {
-		c.t.Errorf("the quarantined GPU is %+v", gpu)
+		c.t.Errorf("the quarantined GPU is %+v, want it unhealthy with the entered reason", gpu)
 	}
 	c.run("gangd", "quarantine", "-start", node.GPUs[6].UUID, "-reason", "fan noise")
 	c.do("health", uitest.Shows(tableRow(node.GPUs[6].UUID), "fan noise"), uitest.On(uitest.Night), c.open("?color=health"), uitest.Shows(".legend", "quarantined 2"))
@@ -158,7 +158,7 @@ func (c *consoleTest) scheduleMaintenance() {
 	c.do("maintenance", uitest.Type(nodes, "client-1"), uitest.Confirm(), uitest.Shows(row, "client-1"))
 	planned, err := c.clientAs("operator.token").Maintenance(c.t.Context())
 	if w := planned.Windows; err != nil || len(w) != 1 || !slices.Equal(w[0].NodeNames, []string{"client-1"}) {
-		c.t.Errorf("windows: %+v, %v", w, err)
+		c.t.Errorf("got maintenance windows %+v and error %v, want one window for client-1", w, err)
 	}
 	c.do("deleted", uitest.Click(row, "Delete"), uitest.Confirm(), uitest.Absent(row))
 }
@@ -170,7 +170,7 @@ func (c *consoleTest) readReports() {
 }
 
 func (c *consoleTest) followPipeline() {
-	file := gangFile("upscale", shape(1, 1, `tenant = "studio"`, `array = "0-2"`, fmt.Sprintf("after = [%q]", c.running)), brief)
+	file := gangFile("upscale", shape(1, 1, `tenant = "studio"`, `array = "0-2"`, fmt.Sprintf("after = [%q]", c.running)), briefParams)
 	accepted, err := c.clientAs("operator.token").SubmitFile(c.t.Context(), []byte(file))
 	must(c.t, err)
 	c.do("dependant", c.openGang(gang.ID(accepted.Gangs[0].ID)), uitest.Shows("[data-key=Dependencies] a", string(c.running)))

@@ -44,9 +44,9 @@ func TestCoreDevWithSudo(t *testing.T) {
 		t.Errorf("doctor warns the owner of a private cluster:\n%s", report)
 	}
 	i.run(i.asUser("gangd", "token", "create", "-tenant", "colleague"))
-	(&testCluster{t: t}).eventually(waitTimeout, "doctor asks for limits", func() string {
+	(&testCluster{t: t}).eventually(waitTimeout, "doctor recommends tenant limits", func() string {
 		report := i.run(i.asUser("gangd", "doctor"))
-		return missingUnless(strings.Contains(report, "every tenant may"), "it says %s", report)
+		return missingUnless(strings.Contains(report, "every tenant may"), "the output is %s", report)
 	})
 
 	earlier := i.credentials()
@@ -54,8 +54,8 @@ func TestCoreDevWithSudo(t *testing.T) {
 	must(t, dev.Wait())
 	dev, _ = sudo.startDev("-nodes", "1", "-data-dir", dataDir)
 	i.run(i.asUser("gangd", "download", "done", "results"))
-	wantOutput(t, i.run(i.asUser("cat", "results/model.pt")), "weights")
-	wantOutput(t, i.run(i.withTokens("nomad", "job", "inspect", "ddim")), "64MiB")
+	requireSubstrings(t, i.run(i.asUser("cat", "results/model.pt")), "weights")
+	requireSubstrings(t, i.run(i.withTokens("nomad", "job", "inspect", "ddim")), "64MiB")
 	for _, command := range []string{"gangd nodes", "nomad node status", "consul kv get gangd/epoch"} {
 		if out, err := i.asUser("sh", "-c", earlier.Exports()+command).CombinedOutput(); err == nil {
 			t.Errorf("%s accepts a token of the earlier run:\n%s", command, out)
@@ -72,23 +72,24 @@ func TestCoreDevWithSudo(t *testing.T) {
 func (i *installation) awaitLog(gang, text string) {
 	i.t.Helper()
 	(&testCluster{t: i.t}).eventually(waitTimeout, gang+" prints "+text, func() string {
-		log, _ := i.asUser("gangd", "logs", gang).CombinedOutput() // it has no log until it starts
-		return missingUnless(strings.Contains(string(log), text), "its log is %s", log)
+		log, _ := i.asUser("gangd", "logs", gang).CombinedOutput() // the gang has no log until it starts
+		return missingUnless(strings.Contains(string(log), text), "the log is %s", log)
 	})
 }
 
-// checkOnlyTheOwnerIsAdmitted tries a running `gangd dev` as its owner, as another user and as a job.
+// checkOnlyTheOwnerIsAdmitted accesses a running `gangd dev` as its owner, as another user and as a job. Only the
+// owner may succeed.
 func (i *installation) checkOnlyTheOwnerIsAdmitted(banner string) {
 	t := i.t
 	credentials := i.credentials()
-	wantOutput(t, banner, i.address()+"/ui/#token="+credentials.GangdToken)
+	requireSubstrings(t, banner, i.address()+"/ui/#token="+credentials.GangdToken)
 	i.run(i.withTokens("sh", "-ec", "gangd nodes; nomad node status; consul kv get gangd/epoch"))
 	requireTokens(t, i.port)
 
 	for _, command := range [][]string{{"gangd", "nodes"}, {"gangd", "dev", "-env", "-base-port", fmt.Sprint(i.port)}} {
 		out, err := i.asOtherUser(command...).CombinedOutput()
 		if err == nil || !strings.Contains(string(out), "belongs to nobody") {
-			t.Errorf("another user ran %v: %v\n%s", command, err, out)
+			t.Errorf("%v as another user: got %v, want a refusal\n%s", command, err, out)
 		}
 	}
 
@@ -96,11 +97,11 @@ func (i *installation) checkOnlyTheOwnerIsAdmitted(banner string) {
 	must(t, os.Mkdir(i.dir+"/home/caller", 0o755))
 	must(t, os.Link(i.dir+"/usr/bin/gangd", i.dir+"/home/caller/gangd"))
 	printed := i.run(i.asUser("gangd", "run", "-project", "caller", "--", "sh", "-c", "PATH=$PWD:$PATH; "+job))
-	wantOutput(t, printed, "a token is required")
+	requireSubstrings(t, printed, "a token is required")
 
 	must(t, os.WriteFile(i.dir+"/home/caller/dev.log", []byte(banner), 0o644))
 	if out, err := i.asUser("gangd", "run", "-project", "caller", "--", "true").CombinedOutput(); err == nil || !strings.Contains(string(out), "dev.log") {
-		t.Errorf("a project with the cluster's link: %v\n%s", err, out)
+		t.Errorf("a project that contains the cluster's token: got %v, want a refusal that names dev.log\n%s", err, out)
 	}
 
 	logs := regexp.MustCompile(`Logs: +(\S+)`).FindStringSubmatch(banner)[1]
@@ -158,7 +159,7 @@ func requireTokens(t testing.TB, base int) {
 		must(t, err)
 		response.Body.Close()
 		if response.StatusCode != http.StatusUnauthorized && response.StatusCode != http.StatusForbidden {
-			t.Errorf("%s %s without a token: %s", r.method, url, response.Status)
+			t.Errorf("%s %s without a token: got %s, want 401 or 403", r.method, url, response.Status)
 		}
 	}
 	requireClientCertificate(t, base+2, consulTLSByte)
@@ -182,6 +183,6 @@ func requireClientCertificate(t testing.TB, port int, tlsByte byte) {
 	must(t, err)
 	_, err = tls.Client(conn, &tls.Config{InsecureSkipVerify: true}).Read(make([]byte, 1))
 	if err == nil || !strings.Contains(err.Error(), "certificate") {
-		t.Errorf("port %d without a certificate: %v", port, err)
+		t.Errorf("port %d without a certificate: got %v, want a certificate error", port, err)
 	}
 }

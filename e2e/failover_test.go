@@ -18,9 +18,9 @@ import (
 )
 
 var (
-	queuedFlag     = flag.Int("queued", 100, "how many gangs wait while leaders fail")
-	failoverRounds = flag.Int("falls", 1, "how many times a leader is killed, how many times it is stopped, and how many times it ends as it should")
-	pausedFor      = flag.Duration("paused", 4*time.Second, "for how long a leader stays stopped after another one leads")
+	queuedGangs    = flag.Int("queued", 100, "how many gangs are queued while leaders fail")
+	failoverRounds = flag.Int("falls", 1, "how many times a leader fails in each way: SIGKILL, SIGSTOP and SIGTERM")
+	pausedFor      = flag.Duration("paused", 4*time.Second, "how long a frozen leader stays frozen after the failover")
 )
 
 // slowFailover is the failover time above which the test prints the agents' logs.
@@ -33,14 +33,14 @@ type failoverCluster struct {
 	ranks   []process
 }
 
-// leadersFail makes one leader after another fail, and measures how long the next one takes to write a decision.
-func leadersFail(t *testing.T, cluster *testCluster) {
+// testLeaderFailures makes one leader after another fail, and measures how long the next one takes to write a decision.
+func testLeaderFailures(t *testing.T, cluster *testCluster) {
 	c := failoverCluster{testCluster: cluster}
 	defer c.cancelEverything()
-	id := c.submit(gangFile("running", shape(8, 8, `estimate = "10h"`, "checkpoint {}"), small+"steps = 1000\nstep_ms = 5000\n"))
+	id := c.submit(gangFile("running", shape(8, 8, `estimate = "10h"`, "checkpoint {}"), smallParams+"steps = 1000\nstep_ms = 5000\n"))
 	c.running = c.awaitProgress(id)
 	c.ranks = c.testCluster.ranks(c.running)
-	c.fillQueue(*queuedFlag)
+	c.fillQueue(*queuedGangs)
 	kinds := []struct {
 		name string
 		// fail takes a leader down. The returned function brings the agent back.
@@ -48,20 +48,20 @@ func leadersFail(t *testing.T, cluster *testCluster) {
 	}{
 		{"killed", func(agent string) func() {
 			c.signal(agent, syscall.SIGKILL)
-			return func() { c.agent("start", agent) }
+			return func() { c.controlAgent("start", agent) }
 		}},
-		{"stopped", func(agent string) func() {
+		{"frozen", func(agent string) func() {
 			c.signal(agent, syscall.SIGSTOP)
 			return func() {
-				<-time.After(*pausedFor) // a fixed delay, so that it stays frozen while the new leader decides
+				<-time.After(*pausedFor) // a fixed delay, so that the old leader stays frozen while the new one makes decisions
 				c.signal(agent, syscall.SIGCONT)
 			}
 		}},
-		{"ended", func(agent string) func() {
+		{"shut down", func(agent string) func() {
 			c.signal(agent, syscall.SIGTERM)
 			return func() {
-				c.agent("stop", agent) // waits for it to exit
-				c.agent("start", agent)
+				c.controlAgent("stop", agent) // waits for the agent to exit
+				c.controlAgent("start", agent)
 			}
 		}},
 	}
@@ -69,19 +69,20 @@ func leadersFail(t *testing.T, cluster *testCluster) {
 	durations := make(map[string][]time.Duration)
 	for range *failoverRounds {
 		for _, kind := range kinds {
-			durations[kind.name] = append(durations[kind.name], c.timeFailover(t, kind.fail))
+			took := c.timeFailover(t, kind.fail)
+			durations[kind.name] = append(durations[kind.name], took)
 		}
 	}
 	for _, kind := range kinds {
 		took := durations[kind.name]
 		slices.Sort(took)
-		t.Logf("leader %s %d times with %d gangs queued: the next decision was written after p50 %s, max %s", kind.name, len(took), *queuedFlag,
+		t.Logf("leader %s %d times with %d gangs queued: the next decision was written after p50 %s, max %s", kind.name, len(took), *queuedGangs,
 			took[(len(took)-1)/2].Round(time.Millisecond), took[len(took)-1].Round(time.Millisecond))
 		if took[len(took)-1] > slowFailover {
 			c.printAgentLogs()
 		}
 	}
-	c.requireNothingLost(*queuedFlag)
+	c.requireNothingLost(*queuedGangs)
 }
 
 // cancelEverything cancels all gangs, and waits until the cluster is idle.
@@ -104,7 +105,7 @@ func (c *failoverCluster) cancelEverything() {
 
 func (c *failoverCluster) signal(agent string, s syscall.Signal) {
 	c.t.Helper()
-	pid, err := strconv.Atoi(c.agent("pid", agent))
+	pid, err := strconv.Atoi(c.controlAgent("pid", agent))
 	must(c.t, err)
 	must(c.t, syscall.Kill(pid, s))
 }
@@ -116,10 +117,10 @@ func (c *failoverCluster) fillQueue(n int) {
 	for left := n; left > 0; {
 		var file strings.Builder
 		for range min(left, 50) {
-			file.WriteString(gangFile("waiting", shape(16, 8, "checkpoint {}"), small))
+			file.WriteString(gangFile("waiting", shape(16, 8, "checkpoint {}"), smallParams))
 			left--
 		}
-		_, err := c.post(c.t.Context(), c.gangd, file.String())
+		_, err := c.post(c.t.Context(), c.gangdURL, file.String())
 		must(c.t, err)
 	}
 	c.t.Logf("%d gangs were accepted in %s", n, time.Since(began).Round(time.Millisecond))
@@ -155,28 +156,28 @@ func (c *failoverCluster) leader() string {
 // timeFailover takes the leader down, and returns how long the next one took to write a decision.
 func (c *failoverCluster) timeFailover(t *testing.T, fail func(string) func()) time.Duration {
 	t.Helper()
-	var old string
+	var oldLeader string
 	c.eventually(waitTimeout, "an agent leads", func() string {
-		old = c.leader()
-		if old == "" {
-			return "none does"
+		oldLeader = c.leader()
+		if oldLeader == "" {
+			return "no agent holds the lock"
 		}
 		return ""
 	})
-	var others []string
+	var otherAgents []string
 	for i := range 3 {
-		if fmt.Sprint("gangd-", i) != old {
-			others = append(others, c.addressOf(i))
+		if fmt.Sprint("gangd-", i) != oldLeader {
+			otherAgents = append(otherAgents, c.addressOf(i))
 		}
 	}
 	began := time.Now()
-	restore := fail(old)
-	decided := c.probe(t, others)
+	restore := fail(oldLeader)
+	decided := c.submitProbe(t, otherAgents)
 	took := time.Since(began)
-	t.Logf("%s fell, %s has decided on %s after %s: it is %s", old, c.leader(), decided.ID, took.Round(time.Millisecond), decided.State)
+	t.Logf("leader %s failed; %s decided on gang %s after %s, and the gang is %s", oldLeader, c.leader(), decided.ID, took.Round(time.Millisecond), decided.State)
 	restore()
-	c.eventually(waitTimeout, "the old leader follows", func() string {
-		if now := c.leader(); now == old || now == "" {
+	c.eventually(waitTimeout, "another agent leads", func() string {
+		if now := c.leader(); now == oldLeader || now == "" {
 			return fmt.Sprintf("%q leads", now)
 		}
 		return ""
@@ -185,9 +186,9 @@ func (c *failoverCluster) timeFailover(t *testing.T, fail func(string) func()) t
 	return took
 }
 
-// probe submits a small gang to each agent repeatedly, until one accepts it. The response comes after the next leader
-// has written its decision on the gang.
-func (c *failoverCluster) probe(t *testing.T, agents []string) ganginfo.Status {
+// submitProbe submits a small gang to each agent repeatedly, until one accepts it. The response comes after the next
+// leader has written its decision on the gang.
+func (c *failoverCluster) submitProbe(t *testing.T, agents []string) ganginfo.Status {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
@@ -196,13 +197,13 @@ func (c *failoverCluster) probe(t *testing.T, agents []string) ganginfo.Status {
 		go func() {
 			for ctx.Err() == nil {
 				tryCtx, cancelTry := context.WithTimeout(ctx, time.Second)
-				found, err := c.post(tryCtx, agent, gangFile("probe", "gpus = 1\nestimate = \"10s\"\ncheckpoint {}", brief))
+				found, err := c.post(tryCtx, agent, gangFile("probe", "gpus = 1\nestimate = \"10s\"\ncheckpoint {}", briefParams))
 				cancelTry()
 				if err == nil {
 					accepted <- found[0]
 					return
 				}
-				<-time.After(20 * time.Millisecond) // a fixed delay, because there is no leader to wait on
+				<-time.After(20 * time.Millisecond) // a fixed delay, because no event announces the next leader
 			}
 		}()
 	}
@@ -219,9 +220,9 @@ func (c *failoverCluster) probe(t *testing.T, agents []string) ganginfo.Status {
 // and each probe gang has run once.
 func (c *failoverCluster) requireNothingLost(queued int) {
 	c.t.Helper()
-	c.eventually(5*waitTimeout, "the small gangs end", func() string {
+	c.eventually(5*waitTimeout, "the probe gangs end", func() string {
 		waiting := 0
-		others := 0
+		unfinishedProbes := 0
 		pairs, _, err := c.consul().KV().List("gangd/gangs/", nil)
 		must(c.t, err)
 		for _, pair := range pairs {
@@ -233,16 +234,16 @@ func (c *failoverCluster) requireNothingLost(queued int) {
 			case r.ID == c.running.ID && r.State == gang.Running && r.Attempt == 1:
 			case strings.HasPrefix(string(r.ID), "probe-") && r.State == gang.Succeeded && r.Attempt == 1:
 			case strings.HasPrefix(string(r.ID), "probe-") && !r.State.Terminal():
-				others++
+				unfinishedProbes++
 			case strings.HasPrefix(string(r.ID), "waiting-"), strings.HasPrefix(string(r.ID), "probe-"), r.ID == c.running.ID:
-				c.t.Fatalf("gang %s is %s at attempt %d: %s\n%+v", r.ID, r.State, r.Attempt, r.Why, r.Attempts)
+				c.t.Fatalf("gang %s is %s at attempt %d, want it unaffected by the failovers: %s\n%+v", r.ID, r.State, r.Attempt, r.Why, r.Attempts)
 			}
 		}
 		if waiting != queued {
-			c.t.Fatalf("%d gangs wait, %d were accepted", waiting, queued)
+			c.t.Fatalf("%d gangs are queued, want %d", waiting, queued)
 		}
-		if others > 0 {
-			return fmt.Sprintf("%d are on their way", others)
+		if unfinishedProbes > 0 {
+			return fmt.Sprintf("%d probe gangs have not finished", unfinishedProbes)
 		}
 		return ""
 	})

@@ -24,7 +24,7 @@ var (
 // batchFaults repeat in this order. `make test` runs only the first.
 var batchFaults = []batchFault{{failover: true, outage: true}, {}, {failover: true}, {outage: true}}
 
-// generatedSuite is what all batches share.
+// generatedSuite holds the seed and the files that all batches share.
 type generatedSuite struct {
 	seed uint64
 	// dir holds the program, and a directory for each case.
@@ -52,7 +52,7 @@ func TestCoreGeneratedRuns(t *testing.T) {
 }
 
 func newGeneratedSuite(t *testing.T) *generatedSuite {
-	dir, err := os.MkdirTemp("/mnt", "gangd-generated-") // tenants have a /tmp of their own
+	dir, err := os.MkdirTemp("/mnt", "gangd-generated-") // not in /tmp, because each tenant has a private /tmp
 	must(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	must(t, os.Chmod(dir, 0o755))
@@ -69,7 +69,7 @@ func startGeneratedCluster(t *testing.T) *testCluster {
 	noVideos := filepath.Join(t.TempDir(), "videos.hcl")
 	must(t, os.WriteFile(noVideos, nil, 0o644))
 
-	c := start(t, options{base: generatedPort, clients: len(victimNodes) + len(otherNodes), vars: map[string]string{
+	c := startCluster(t, clusterOptions{basePort: generatedPort, clients: len(victimNodes) + len(otherNodes), vars: map[string]string{
 		"bin_dir": bin, "videos": noVideos, "lane_idle": "5m", "protected": "1ms", "heartbeat_grace": "60s",
 	}})
 	c.bin = bin

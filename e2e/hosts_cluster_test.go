@@ -198,10 +198,10 @@ func (c hostCluster) configure(h *host, program, config string) {
 // connect points the test's clients and commands at the cluster, as seen from the server's host.
 func (c hostCluster) connect() {
 	c.target.Store(c.agents[0])
-	c.gangd = c.server.forward(c.t, func() string { return c.target.Load().address() + ":4750" })
+	c.gangdURL = c.server.forward(c.t, func() string { return c.target.Load().address() + ":4750" })
 	nomad := c.server.forward(c.t, func() string { return c.server.address() + ":4646" })
 	consul := c.server.forward(c.t, func() string { return "127.0.0.1:8500" })
-	c.env = slices.Concat(c.server.env, []string{"GANGD_ADDR=" + c.gangd, "NOMAD_ADDR=" + nomad, "CONSUL_HTTP_ADDR=" + consul})
+	c.env = slices.Concat(c.server.env, []string{"GANGD_ADDR=" + c.gangdURL, "NOMAD_ADDR=" + nomad, "CONSUL_HTTP_ADDR=" + consul})
 	c.client.Timeout = 30 * time.Second
 	var err error
 	c.nomad, err = nomadapi.NewClient(&nomadapi.Config{Address: nomad})
@@ -222,7 +222,7 @@ func (c hostCluster) restore() {
 			}
 		}
 	}
-	// TCP backs off for about as long as a cut has lasted.
+	// Allow extra time: after a network cut, TCP backs off for about as long as the cut has lasted.
 	c.poll(2*waitTimeout+*hostFault, "all nodes are ready", func() string {
 		var known struct{ Nodes []struct{ Name string } }
 		err := c.get("/v1/cluster", &known)
@@ -257,8 +257,8 @@ func (c hostCluster) powerOff(h *host) {
 	must(c.t, os.RemoveAll(filepath.Join(h.dir, "state")))
 }
 
-// roles returns the leader and the follower, and directs the test's requests to the follower.
-func (c hostCluster) roles() (leader, follower *host) {
+// findLeader returns the leader and the follower, and directs the test's requests to the follower.
+func (c hostCluster) findLeader() (leader, follower *host) {
 	c.t.Helper()
 	c.poll(waitTimeout, "an agent leads", func() string {
 		name := c.leaderName()

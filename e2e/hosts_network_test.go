@@ -209,8 +209,8 @@ func (h *host) heal(t testing.TB) {
 	h.run(t, "add table ip faults\ndelete table ip faults\n", "nft", "-f", "-")
 }
 
-// exceptGossip is the filter for all packets but Consul's gossip. A node without gossip declares the
-// server dead, and the agents' Consul clients believe it, which adds an outage at a random time.
+// exceptGossip is the filter for all packets but Consul's gossip. Without gossip, a node would declare the server
+// dead. The agents' Consul clients would believe that, which would add an outage at a random time.
 var exceptGossip = fmt.Sprintf("th sport != %[1]d th dport != %[1]d", consulGossipPort)
 
 // tcpPort returns the filters for the connections to a port.
@@ -247,22 +247,22 @@ func (h *host) forward(t testing.TB, target func() string) string {
 func dialIn(ctx context.Context, namespace, address string) (net.Conn, error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	own, err := os.Open("/proc/thread-self/ns/net")
+	ownNamespace, err := os.Open("/proc/thread-self/ns/net")
 	if err != nil {
 		return nil, err
 	}
-	defer own.Close()
-	other, err := os.Open(namespace)
+	defer ownNamespace.Close()
+	targetNamespace, err := os.Open(namespace)
 	if err != nil {
 		return nil, err
 	}
-	defer other.Close()
-	if err := unix.Setns(int(other.Fd()), unix.CLONE_NEWNET); err != nil {
+	defer targetNamespace.Close()
+	if err := unix.Setns(int(targetNamespace.Fd()), unix.CLONE_NEWNET); err != nil {
 		return nil, err
 	}
 	defer func() {
-		if err := unix.Setns(int(own.Fd()), unix.CLONE_NEWNET); err != nil {
-			panic(err) // other tests would run on this thread
+		if err := unix.Setns(int(ownNamespace.Fd()), unix.CLONE_NEWNET); err != nil {
+			panic(err) // other tests would run on this thread, in the wrong namespace
 		}
 	}()
 	return new(net.Dialer).DialContext(ctx, "tcp", address)

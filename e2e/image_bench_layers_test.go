@@ -65,7 +65,8 @@ func stackedLayers(t testing.TB) (layers []v1.Layer) {
 	return layers
 }
 
-// checkStackedLayers has both members compare their files with the result of running the layers' commands in a plain directory.
+// checkStackedLayers makes both members compare their files with the result of running the layers' commands in a
+// plain directory.
 func (c *testCluster) checkStackedLayers(image string) {
 	script := "umask 022\n"
 	for _, change := range stackChanges() {
@@ -77,7 +78,7 @@ func (c *testCluster) checkStackedLayers(image string) {
 	if err != nil || len(want) == 0 {
 		c.t.Fatalf("run the layers' commands: %v\n%s", err, want)
 	}
-	c.write("listing", string(want))
+	c.writeFile("listing", string(want))
 	id := c.submitImageJob(image, "", "cd /; "+stackListing+` | diff "$GANGD_FILES_DIR/listing" -`, "listing")
 	c.awaitState(id, importTimeout, gang.Succeeded)
 	c.t.Logf("both members match a listing of %d lines", bytes.Count(want, []byte("\n")))

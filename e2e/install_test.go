@@ -44,7 +44,7 @@ func TestCoreInstall(t *testing.T) {
 	i.run(i.asUser(strings.Fields(example[0])...))
 	i.checkVideo("sea.mp4")
 	command := regexp.MustCompile(`gangd run .*`).FindString(banner)
-	wantOutput(t, i.run(i.asUser(strings.Fields(command)...)), "\n0,1\n")
+	requireSubstrings(t, i.run(i.asUser(strings.Fields(command)...)), "\n0,1\n")
 	i.requestVideo("api.mp4")
 	i.checkVideo("api.mp4")
 	i.checkModeration()
@@ -52,7 +52,7 @@ func TestCoreInstall(t *testing.T) {
 
 	out, err := i.asUser("gangd", "dev", "-base-port", fmt.Sprint(installPort)).CombinedOutput()
 	if err == nil || !bytes.Contains(out, []byte("-base-port")) {
-		t.Errorf("a second cluster on the same ports: %v\n%s", err, out)
+		t.Errorf("a second cluster on the same ports: got %v, want an error that suggests -base-port\n%s", err, out)
 	}
 
 	// Ctrl-C signals the process group. The lanes are still warm, so keepers and ranks are running.

@@ -10,8 +10,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// launchersMatchNomad runs each multi-GPU launcher under plain Nomad and as a gang, and requires the same workers.
-func launchersMatchNomad(t *testing.T, c *testCluster) {
+// testLaunchersMatchNomad runs each multi-GPU launcher under plain Nomad and as a gang, and requires the same workers.
+func testLaunchersMatchNomad(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	user := c.tenant("launchers")
 	c.awaitWritableStore()

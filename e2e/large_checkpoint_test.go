@@ -40,8 +40,8 @@ func BenchmarkLargeCheckpoint(b *testing.B) {
 	slow := slices.Repeat([]blobtest.Fault{throttle(28 << 20)}, 100_000)
 	server.Plan(http.MethodPut, slow...)
 	server.Plan(http.MethodGet, slow...)
-	c := start(b, options{base: *largeCheckpointPort, clients: 1, vars: map[string]string{"blob_url": server.URL + "&anonymous=true", "lane_idle": "5m"}})
-	c.template("large", []string{c.write("large.sh", largeState)}, "var.command", "\"/bin/sh\"\nprotocol = \"none\"")
+	c := startCluster(b, clusterOptions{basePort: *largeCheckpointPort, clients: 1, vars: map[string]string{"blob_url": server.URL + "&anonymous=true", "lane_idle": "5m"}})
+	c.registerVariant("large", []string{c.writeFile("large.sh", largeState)}, "var.command", "\"/bin/sh\"\nprotocol = \"none\"")
 	id := c.submit(withTemplate("large", gangFile("large", shape(8, 8, `checkpoint { every = "5s" }`), "")))
 	c.awaitState(id, waitTimeout, gang.Running)
 	began := time.Now()
@@ -65,7 +65,7 @@ func BenchmarkLargeCheckpoint(b *testing.B) {
 	b.ReportMetric(saveMiB, "save-keeper-MiB")
 	b.ReportMetric(restoreMiB, "restore-keeper-MiB")
 	if done.Attempt != 2 || min(save, restore) <= gang.DefaultStallTimeout || max(saveMiB, restoreMiB) >= 256 {
-		b.Errorf("%d attempts; save: %s, %.0f MiB; restore: %s, %.0f MiB", done.Attempt, save, saveMiB, restore, restoreMiB)
+		b.Errorf("%d attempts; save: %s, %.0f MiB; restore: %s, %.0f MiB; want 2 attempts, transfers that outlast the stall timeout, and under 256 MiB", done.Attempt, save, saveMiB, restore, restoreMiB)
 	}
 }
 

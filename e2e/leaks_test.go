@@ -20,11 +20,11 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// poolSlack is the growth that is allowed for connection pools, summed over all routes.
+// poolSlack is how much a resource count may grow because of connection pools, summed over all routes.
 const poolSlack = 25
 
-// requestsLeakNothing calls every GET route of the agent's OpenAPI document, and abandons the streams.
-func requestsLeakNothing(t *testing.T, c *testCluster) {
+// testRequestsLeakNothing calls every GET route of the agent's OpenAPI document, and abandons the streams.
+func testRequestsLeakNothing(t *testing.T, c *testCluster) {
 	var document struct{ Paths map[string]map[string]any }
 	must(t, c.get("/openapi.json", &document))
 	maps.DeleteFunc(document.Paths, func(_ string, methods map[string]any) bool { return methods["get"] == nil })
@@ -34,7 +34,7 @@ func requestsLeakNothing(t *testing.T, c *testCluster) {
 	owner := c.user("leaks")
 	objects := c.routeObjects(owner)
 	// Tenants get redacted views, which take another code path.
-	callers := []*http.Client{&c.client, {Transport: bearer(owner.token), Timeout: c.client.Timeout}}
+	callers := []*http.Client{&c.client, {Transport: bearerTransport(owner.token), Timeout: c.client.Timeout}}
 	// Make enough calls that one leak per call of either caller exceeds the slack.
 	callsPerRoute := len(callers) * scaled(poolSlack+5, 2*poolSlack)
 
@@ -74,7 +74,7 @@ func (c *testCluster) openResources() map[string]int {
 		"agent file descriptors": int(c.metric(0, "process_open_fds")),
 	}
 	for _, keeper := range c.keepers() {
-		open, _ := os.ReadDir(fmt.Sprintf("/proc/%d/fd", keeper.pid)) // it may have exited
+		open, _ := os.ReadDir(fmt.Sprintf("/proc/%d/fd", keeper.pid)) // the keeper may have exited
 		counts["keeper file descriptors"] += len(open)
 	}
 	if len(counts) != 3 || slices.Contains(slices.Collect(maps.Values(counts)), 0) {
@@ -98,7 +98,7 @@ func (c *testCluster) getAndDisconnect(caller *http.Client, path string) (status
 
 // readOrAbandon reads a whole response, or only the header of an event stream.
 func (c *testCluster) readOrAbandon(caller *http.Client, path string) int {
-	response, err := caller.Get(c.gangd + path)
+	response, err := caller.Get(c.gangdURL + path)
 	must(c.t, err)
 	defer response.Body.Close()
 	if response.Header.Get("Content-Type") != "text/event-stream" {
@@ -112,7 +112,7 @@ func (c *testCluster) readOrAbandon(caller *http.Client, path string) int {
 func (c *testCluster) abandonExec(caller *http.Client, path string) int {
 	ctx, cancel := context.WithTimeout(c.t.Context(), waitTimeout)
 	defer cancel()
-	conn, response, err := websocket.Dial(ctx, c.gangd+path, &websocket.DialOptions{HTTPClient: caller})
+	conn, response, err := websocket.Dial(ctx, c.gangdURL+path, &websocket.DialOptions{HTTPClient: caller})
 	if response == nil {
 		c.t.Fatal(err)
 	}
@@ -134,15 +134,15 @@ func (c *testCluster) routeObjects(owner user) *strings.Replacer {
 		return accepted.Gangs[0]
 	}
 	finishedVideo := owner.requestVideo("", "a red ball")
-	succeeded := submit(gangFile("succeeds", "gpus = 1\narray = \"0\"", paced(0)))
-	failed := submit(gangFile("fails", "gpus = 1", paced(0)+`fail = { class = "planned", message = "planned" }`))
+	succeeded := submit(gangFile("succeeds", "gpus = 1\narray = \"0\"", pacedParams(0)))
+	failed := submit(gangFile("fails", "gpus = 1", pacedParams(0)+`fail = { class = "planned", message = "planned" }`))
 
 	model := t.TempDir()
 	weights := []byte("weights")
 	must(t, os.WriteFile(filepath.Join(model, "weights"), weights, 0o644))
 	c.run("gangd", "model", "push", "leaks", model)
 	t.Cleanup(func() { c.run("gangd", "model", "remove", "-all", "leaks") })
-	must(t, os.Chmod(filepath.Dir(c.dir), 0o711)) // for the tenant's user
+	must(t, os.Chmod(filepath.Dir(c.dir), 0o711)) // so that the tenant's user can enter it
 	c.run("nomad", "job", "run", "jobspecs/custom/custom.nomad.hcl")
 	t.Cleanup(func() { c.run("nomad", "job", "stop", "-purge", "-detach", "custom") })
 
