@@ -97,7 +97,7 @@ func TestService_LossOfLeadershipIsNotAnError(t *testing.T) {
 		h.create(ctx, submission("a calm sea"))
 		h.locked(func() { close(h.term.lost) })
 		h.until("another agent leads", func() bool { return h.termCount() == 2 })
-		if h.logged("anew") {
+		if h.logged("restarting the video service") {
 			t.Error("a restart was logged")
 		}
 	})
@@ -267,8 +267,8 @@ func TestLoad_SkipsAndLogsCorruptRecord(t *testing.T) {
 		if _, _, err := h.leader().Create(ctx, submission("a storm")); !errors.Is(err, video.ErrKeyTaken) {
 			t.Errorf("a request with its key got %v", err)
 		}
-		if !h.written(corrupt) || !h.logged(corrupt) || h.logged("anew") {
-			t.Errorf("record kept: %t, logged: %t, service restarted: %t", h.written(corrupt), h.logged(corrupt), h.logged("anew"))
+		if !h.written(corrupt) || !h.logged(corrupt) || h.logged("restarting the video service") {
+			t.Errorf("record kept: %t, logged: %t, service restarted: %t", h.written(corrupt), h.logged(corrupt), h.logged("restarting the video service"))
 		}
 	})
 }
