@@ -52,7 +52,7 @@ func (m *StateMachine) retire(v *entry) {
 	if m.bySum[r.Sum] == v {
 		delete(m.bySum, r.Sum)
 	}
-	r.Sum = "" // the sum would confirm a guessed prompt
+	r.Sum = "" // anyone who guessed the prompt could confirm it with the sum
 	r.Failure = r.Failure.redacted()
 	r.Request = Request{Image: r.Request.Image, Images: r.Request.Images}
 	r.Plan.Gang.Params = nil
@@ -97,7 +97,7 @@ func (m *StateMachine) handleErased(in Erased) {
 		m.retryTask(v, "failed to remove its files", 0, in.Err)
 		return
 	}
-	if v.rec.Deleted && !v.erasingDeleted { // deleted meanwhile, so its logs and gang remain
+	if v.rec.Deleted && !v.erasingDeleted { // it was deleted during the Erase, so its logs and gang remain
 		m.startNextTask(v)
 		return
 	}
@@ -122,16 +122,16 @@ func (m *StateMachine) archiveOld() {
 		return
 	}
 	counts := make(map[*tenant]int)
-	m.ended.tree.Scan(func(s timer[*entry]) bool {
-		counts[s.value.tenant]++
+	m.ended.tree.Scan(func(item timer[*entry]) bool {
+		counts[item.value.tenant]++
 		return true
 	})
 	share := limit / len(counts)
-	m.ended.tree.Scan(func(s timer[*entry]) bool {
+	m.ended.tree.Scan(func(item timer[*entry]) bool {
 		if excess == 0 || inFlight == maxArchiving {
 			return false
 		}
-		v := s.value
+		v := item.value
 		if counts[v.tenant] <= share {
 			return true
 		}
@@ -151,8 +151,8 @@ func (m *StateMachine) archiveOld() {
 // archiveDeleted moves the idempotency keys of the oldest deleted videos to the archive, if there are too many.
 func (m *StateMachine) archiveDeleted() {
 	for i := range min(m.deleted.size()-maxDeleted, maxArchiving) {
-		s, _ := m.deleted.tree.GetAt(i)
-		if v := s.value; v.rec.Erased && !v.taskPending && m.millis() >= v.retryAt {
+		item, _ := m.deleted.tree.GetAt(i)
+		if v := item.value; v.rec.Erased && !v.taskPending && m.millis() >= v.retryAt {
 			m.startTask(v, Archive{v.rec})
 		}
 	}
@@ -166,7 +166,7 @@ func (m *StateMachine) handleArchived(in Archived) {
 	v.taskPending = false
 	m.archiveUnavailable = in.Err != nil
 	switch {
-	case v.rec.Deleted && !v.rec.Erased: // deleted meanwhile
+	case v.rec.Deleted && !v.rec.Erased: // it was deleted while it was being archived
 		m.startNextTask(v)
 	case in.Err != nil:
 		m.retryTask(v, "failed to archive it", 0, in.Err)

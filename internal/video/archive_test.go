@@ -33,11 +33,11 @@ func TestArchive_TakesOldestVideosFirst(t *testing.T) {
 	w.tick(time.Minute)
 	w.settle()
 	for i, id := range all {
-		if _, kept := w.archive[id]; kept != (i < 5) || w.machine.Has(id) == kept {
-			t.Errorf("video %d is in the archive: %t, and in Consul: %t", i, kept, w.machine.Has(id))
+		if _, archived := w.archive[id]; archived != (i < 5) || w.machine.Has(id) == archived {
+			t.Errorf("video %d: archived = %t, in Consul = %t; want only the 5 oldest archived, and the rest in Consul", i, archived, w.machine.Has(id))
 		}
 	}
-	w.checkEnd()
+	w.checkSettled()
 }
 
 func TestArchive_KeepsEachTenantsShareInConsul(t *testing.T) {
@@ -58,7 +58,7 @@ func TestArchive_KeepsEachTenantsShareInConsul(t *testing.T) {
 			t.Errorf("%s has %d videos in its list, want %d", tenant, len(page.Videos), want)
 		}
 	}
-	w.checkEnd()
+	w.checkSettled()
 }
 
 func TestArchive_LongOutageRefusesNewVideos(t *testing.T) {
@@ -74,24 +74,24 @@ func TestArchive_LongOutageRefusesNewVideos(t *testing.T) {
 	m := NewStateMachine(Config{MaxLive: 10, MaxEnded: 1}, noon, snapshot)
 	archiving := 0
 	for _, a := range m.Step(noon, Tick{}).Actions {
-		if a, is := a.(Archive); is {
+		if a, ok := a.(Archive); ok {
 			archiving++
 			m.Step(noon, Archived{a.Record.ID, errUnavailable})
 		}
 	}
 	if archiving != maxArchiving || len(m.videos) != maxArchiveBacklog+2 {
-		t.Errorf("%d videos are being archived, and %d are in Consul", archiving, len(m.videos))
+		t.Errorf("%d videos are being archived, and %d are in Consul; want maxArchiving, and all of them in Consul", archiving, len(m.videos))
 	}
 	create := func() error {
 		actions := m.Step(noon, Create{Record: request("b", "1", nil)}).Actions
 		return actions[len(actions)-1].(Response).Err
 	}
 	if err := create(); !errors.Is(err, gang.ErrOverloaded) {
-		t.Errorf("another one: %v", err)
+		t.Errorf("create during the outage = %v, want ErrOverloaded", err)
 	}
 	m.Step(noon, Archived{ID: snapshot.Videos[0].ID})
 	if err := create(); err != nil {
-		t.Errorf("the archive is back: %v", err)
+		t.Errorf("create after the archive recovered = %v, want nil", err)
 	}
 }
 
@@ -102,14 +102,14 @@ func TestRetention_RemovesFilesWhenTheyExpire(t *testing.T) {
 	w.tick(w.cfg.Retention - time.Second)
 	w.settle()
 	if !w.published[id] {
-		t.Error("its files were removed too early")
+		t.Error("the video's files were removed before the retention ended")
 	}
 	w.restart()
 	w.tick(0)
 	w.tick(time.Second)
 	w.settle()
-	if r := w.last[id]; w.published[id] || !r.Erased || r.Files != nil || r.State != Succeeded {
-		t.Errorf("its files stay: %+v", r)
+	if r := w.lastWritten[id]; w.published[id] || !r.Erased || r.Files != nil || r.State != Succeeded {
+		t.Errorf("the video's files remain after the retention ended: %+v", r)
 	}
 }
 
@@ -131,11 +131,11 @@ func TestArchive_BacklogOfDeletedVideosIsBounded(t *testing.T) {
 	m := NewStateMachine(Config{MaxLive: 10, MaxEnded: 1}, noon, deletedVideos(maxDeleted+maxArchiveBacklog+1))
 	next := &Create{Record: request("a", "1", nil)}
 	if err := m.checkLimits(next); !errors.Is(err, gang.ErrOverloaded) {
-		t.Errorf("with a full backlog: %v", err)
+		t.Errorf("checkLimits with a full backlog = %v, want ErrOverloaded", err)
 	}
 	want := len(m.videos) - 3*maxArchiving
 	for actions := slices.Clone(m.Step(noon, Tick{}).Actions); len(actions) > 0 && len(m.videos) > want; actions = actions[1:] {
-		if a, is := actions[0].(Archive); is {
+		if a, ok := actions[0].(Archive); ok {
 			actions = append(actions, m.Step(noon, Archived{a.Record.ID, nil}).Actions...)
 		}
 	}
@@ -154,12 +154,12 @@ func TestArchive_TakesKeysOfExcessDeletedVideos(t *testing.T) {
 			t.Fatal("a key was freed before the archive had it")
 		}
 		for _, a := range actions {
-			if a, is := a.(Archive); is {
+			if a, ok := a.(Archive); ok {
 				m.Step(now, Archived{a.Record.ID, err})
 			}
 		}
 	}
 	if len(m.videos) != maxDeleted || m.Has(snapshot.Videos[1].ID) || !m.Has(snapshot.Videos[2].ID) {
-		t.Errorf("%d are remembered", len(m.videos))
+		t.Errorf("Consul has %d deleted videos, want all but the two oldest", len(m.videos))
 	}
 }

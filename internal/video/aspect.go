@@ -47,7 +47,7 @@ func parseAspect(text string) (aspect, bool) {
 
 var commonRatios = []Size{{1, 1}, {5, 4}, {4, 5}, {4, 3}, {3, 4}, {3, 2}, {2, 3}, {16, 9}, {9, 16}, {2, 1}, {1, 2}, {21, 9}, {9, 21}}
 
-// ratio names the aspect ratio, by a common name if one matches.
+// ratio returns the aspect ratio as "width:height". It uses a common ratio, such as 16:9, if one matches.
 func (s Size) ratio() string {
 	if common := s.aspect().nearest(commonRatios); s.aspect().matches(common) {
 		s = common
@@ -66,8 +66,9 @@ func (m *Model) AspectRatios() []string {
 	return ratios
 }
 
-// size resolves size, aspect_ratio and the shape of the first frame, in that order.
-func (m *Model) size(r *Request) (Size, error) {
+// chooseSize returns the size of the requested video. The request's size takes precedence, then its aspect_ratio, and
+// then the shape of its first frame.
+func (m *Model) chooseSize(r *Request) (Size, error) {
 	sizes := m.Sizes
 	if r.Size != "" {
 		size, err := ParseSize(r.Size)
@@ -82,7 +83,8 @@ func (m *Model) size(r *Request) (Size, error) {
 	case r.AspectRatio != "":
 		want, valid = parseAspect(r.AspectRatio)
 	case r.ImageSize.Width > 0 && r.ImageSize.Height > 0:
-		// An earlier size of the same ratio wins, or a 4:3 photo would get 832x480 instead of 1280x720.
+		// Only the ratio of the nearest size is used, so that the first listed size with that ratio wins. Otherwise,
+		// a 4:3 photo would get 832x480 instead of 1280x720.
 		want = r.ImageSize.aspect().nearest(sizes).aspect()
 	}
 	switch i := slices.IndexFunc(sizes, want.matches); {

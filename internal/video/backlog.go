@@ -41,7 +41,8 @@ func (v *entry) setGangExists(exists bool) {
 	}
 }
 
-// backlog is a copy of a tenant's oldest unfinished videos.
+// backlog is a copy of a tenant's oldest unfinished videos. submitted and gangless divide them by whether the
+// scheduler has their gang.
 type backlog struct {
 	// limit is how many of the listed videos may be active at the same time, or 0 if unlimited. tenantLimit is Limits.Active.
 	limit, tenantLimit int
@@ -50,8 +51,9 @@ type backlog struct {
 	gangless  []queuedVideo
 }
 
+// queuedVideo is a video in a backlog whose gang has not been submitted yet.
 type queuedVideo struct {
-	// gang is empty while the video is held by the limit.
+	// gang is empty while the video waits for a slot under its tenant's active limit.
 	gang      gang.ID
 	runMillis int64
 }
@@ -90,15 +92,16 @@ func (b *backlog) gangs() []gang.ID {
 
 // startForecast holds the queue position and start time of each video in a backlog, and of one more video after them.
 type startForecast struct {
-	opening   ganginfo.SpecForecast
-	positions []int
-	starts    []int64 // 0 if unknown
-	// interval is the mean time between the starts of any later videos, in milliseconds.
-	interval float64
+	specForecast ganginfo.SpecForecast
+	positions    []int
+	starts       []int64 // in Unix milliseconds, or 0 if unknown
+	// intervalMillis is the mean time between the starts of any later videos, in milliseconds.
+	intervalMillis float64
 }
 
-func (f *startForecast) scaled(runMillis int64) int64 {
-	return int64(f.opening.Slowdown * float64(runMillis))
+// expectedRunMillis applies the slowdown that the scheduler expects to a planned run time.
+func (f *startForecast) expectedRunMillis(runMillis int64) int64 {
+	return int64(f.specForecast.Slowdown * float64(runMillis))
 }
 
 // at returns the position and start time of the video that has the given number of videos ahead of it.
@@ -106,48 +109,48 @@ func (f *startForecast) at(ahead int) (position int, start int64) {
 	i := min(ahead, len(f.starts)-1)
 	start = f.starts[i]
 	if start != 0 {
-		start += int64(float64(ahead-i) * f.interval)
+		start += int64(float64(ahead-i) * f.intervalMillis)
 	}
 	return f.positions[i] + ahead - i, start
 }
 
 // simulate starts the backlog's videos in order, as GPUs and slots under the tenant's limit become free. It assumes
-// that all of them have the same opening.
-func (b *backlog) simulate(gangs map[gang.ID]ganginfo.Forecast, o ganginfo.SpecForecast, now int64) *startForecast {
-	f := &startForecast{opening: o}
-	gpus := sortedTimes(slices.Clone(o.Ready))
-	active := sortedTimes(nil)
+// that specForecast, the scheduler's forecast for one gang spec, applies to all of them.
+func (b *backlog) simulate(gangs map[gang.ID]ganginfo.Forecast, specForecast ganginfo.SpecForecast, now int64) *startForecast {
+	f := &startForecast{specForecast: specForecast}
+	gpusFreeAt := sortedTimes(slices.Clone(specForecast.Ready))
+	slotsFreeAt := sortedTimes(nil)
 	for _, id := range b.submitted {
-		active.add(endOf(gangs, id, now))
+		slotsFreeAt.add(endOf(gangs, id, now))
 	}
-	position := o.Position
-	admitted := now
-	total := int64(0)
+	position := specForecast.Position
+	admittedAt := now
+	totalRunMillis := int64(0)
 	for _, q := range append(slices.Clip(b.gangless), queuedVideo{}) {
 		f.positions = append(f.positions, position)
 		f.starts = append(f.starts, 0)
-		total += f.scaled(q.runMillis)
+		totalRunMillis += f.expectedRunMillis(q.runMillis)
 		if _, submitted := gangs[q.gang]; submitted {
-			active.add(endOf(gangs, q.gang, now))
+			slotsFreeAt.add(endOf(gangs, q.gang, now))
 			continue
 		}
 		position++
-		for q.gang == "" && b.limit > 0 && len(active) >= b.limit {
-			admitted = max(admitted, active.popFirst())
+		for q.gang == "" && b.limit > 0 && len(slotsFreeAt) >= b.limit {
+			admittedAt = max(admittedAt, slotsFreeAt.popFirst())
 		}
-		if len(gpus) == 0 || admitted == never {
+		if len(gpusFreeAt) == 0 || admittedAt == never {
 			continue
 		}
-		start := max(admitted, gpus.popFirst())
+		start := max(admittedAt, gpusFreeAt.popFirst())
 		f.starts[len(f.starts)-1] = start
-		gpus.add(start + f.scaled(q.runMillis))
-		active.add(start + f.scaled(q.runMillis))
+		gpusFreeAt.add(start + f.expectedRunMillis(q.runMillis))
+		slotsFreeAt.add(start + f.expectedRunMillis(q.runMillis))
 	}
-	parallel := o.Parallel
+	parallel := specForecast.Parallel
 	if b.tenantLimit > 0 {
 		parallel = min(parallel, b.tenantLimit)
 	}
-	f.interval = float64(total) / float64(max(1, len(b.gangless)*parallel))
+	f.intervalMillis = float64(totalRunMillis) / float64(max(1, len(b.gangless)*parallel))
 	return f
 }
 

@@ -11,16 +11,16 @@ import (
 // maxEvents exceeds the number of simulated events in a video's lifecycle.
 const maxEvents = 60
 
-func TestDelete_IsPermanentAtAnyPoint(t *testing.T) {
-	for moment := range maxEvents {
+func TestDelete_IsPermanentInEveryState(t *testing.T) {
+	for eventCount := range maxEvents {
 		for _, crash := range []bool{false, true} {
 			w := newWorld(t)
 			id := w.mustCreate(request("a", "1", nil))
-			for range moment {
+			for range eventCount {
 				w.advance()
 			}
-			if a, _ := w.delete(id); a.Err != nil {
-				t.Fatal(a.Err)
+			if resp, _ := w.delete(id); resp.Err != nil {
+				t.Fatal(resp.Err)
 			}
 			if crash {
 				w.restart()
@@ -28,11 +28,11 @@ func TestDelete_IsPermanentAtAnyPoint(t *testing.T) {
 			}
 			w.settle()
 			if _, err := w.machine.View(id); !errors.Is(err, ErrNotFound) {
-				t.Fatalf("the video is still visible after deletion at event %d: %v", moment, err)
+				t.Fatalf("the video is still visible after deletion at event %d: %v", eventCount, err)
 			}
-			w.checkEnd()
-			if a, _ := w.delete(id); !errors.Is(a.Err, ErrNotFound) {
-				t.Fatalf("deleted twice: %v", a.Err)
+			w.checkSettled()
+			if resp, _ := w.delete(id); !errors.Is(resp.Err, ErrNotFound) {
+				t.Fatalf("second deletion = %v, want ErrNotFound", resp.Err)
 			}
 		}
 	}
@@ -41,32 +41,32 @@ func TestDelete_IsPermanentAtAnyPoint(t *testing.T) {
 // The cancellation points include those at which the gang is being submitted, and is running.
 func TestCancel_StopsTheGangFirstAtAnyPoint(t *testing.T) {
 	outcomes := make(map[State]int)
-	for moment := range maxEvents {
+	for eventCount := range maxEvents {
 		for _, crash := range []bool{false, true} {
 			w := newWorld(t)
 			w.cfg.ChargeCancelled = crash
 			w.restart()
 			id := w.mustCreate(request("a", "1", nil))
-			for range moment {
+			for range eventCount {
 				w.advance()
 			}
-			a, _ := w.cancel(id)
+			resp, _ := w.cancel(id)
 			if crash {
 				w.restart()
 				w.tick(0)
 			}
 			w.settle()
-			r := w.last[id]
+			r := w.lastWritten[id]
 			outcomes[r.State]++
-			if (r.State == Cancelled) != (a.Err == nil) || a.Err != nil && !errors.Is(a.Err, ErrEnded) {
-				t.Fatalf("cancellation at event %d returned %v, and the video is %s", moment, a.Err, r.State)
+			if (r.State == Cancelled) != (resp.Err == nil) || resp.Err != nil && !errors.Is(resp.Err, ErrEnded) {
+				t.Fatalf("cancellation at event %d returned %v, and the video is %s", eventCount, resp.Err, r.State)
 			}
 			if r.State == Cancelled && r.Cost != 0 && !crash || r.Cost > r.Plan.Cost {
-				t.Errorf("cancellation at event %d costs %s", moment, r.Cost)
+				t.Errorf("cancellation at event %d costs %s, want at most the price, and 0 without ChargeCancelled", eventCount, r.Cost)
 			}
-			w.checkEnd()
+			w.checkSettled()
 			if again, _ := w.cancel(id); again.Replayed != (r.State == Cancelled) {
-				t.Errorf("cancelled again: %+v", again)
+				t.Errorf("second cancellation = %+v, want a replay exactly if the video is cancelled", again)
 			}
 		}
 	}
@@ -92,8 +92,8 @@ func TestCancel_LeaksNoTenantSlots(t *testing.T) {
 		}
 	}
 	w.settle()
-	if a := w.machine.tenants["a"]; a.live != 0 || a.active != 0 || a.waiting.Len() != 0 || a.reservedCost != 0 {
-		t.Errorf("%d unfinished, %d active, %d queued, %s reserved; want none", a.live, a.active, a.waiting.Len(), a.reservedCost)
+	if resp := w.machine.tenants["a"]; resp.liveCount != 0 || resp.activeCount != 0 || resp.queued.Len() != 0 || resp.reservedCost != 0 {
+		t.Errorf("%d unfinished, %d active, %d queued, %s reserved; want none", resp.liveCount, resp.activeCount, resp.queued.Len(), resp.reservedCost)
 	}
 	w.requireState(w.mustCreate(request("a", "last", nil)), Moderating)
 }
@@ -115,7 +115,7 @@ func TestDelete_RemovesPromptFromRecord(t *testing.T) {
 		w.delete(id)
 		w.settle()
 		if text := string(w.kv[Key(id)]); strings.Contains(text, "sea") || strings.Contains(text, "whsec") || !strings.Contains(text, `"erased":true`) {
-			t.Errorf("the record of a deleted %s video is %s", outcome, text)
+			t.Errorf("the record of a deleted %s video is %s, want it erased and without the prompt or secret", outcome, text)
 		}
 		w.checkAccounts()
 	}

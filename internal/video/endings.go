@@ -7,7 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// The events of gangs other than those of videos. An array's elements have none.
+// The webhook event types of gangs that do not belong to a video. An array has one event, and its elements have none.
 const (
 	EventGangEnded  = "gang.ended"
 	EventArrayEnded = "array.ended"
@@ -54,6 +54,7 @@ func (m *StateMachine) updateSubscribers() {
 	}
 }
 
+// announce queues a delivery of each ending for every subscribed endpoint of its tenant, unless that delivery exists.
 func (m *StateMachine) announce(in Announce) {
 	for _, ending := range in.Endings {
 		p := endingPayloadOf(ending)
@@ -62,14 +63,15 @@ func (m *StateMachine) announce(in Announce) {
 			repeated := m.deliveries[deliveryID(p.ID, e.rec.ID)] != nil
 			if e.rec.Disabled == "" && e.rec.subscribesTo(p.Type) && !repeated {
 				m.createDelivery(e, Delivery{Gang: ending.ID, Type: p.Type, Event: p.ID, Body: body})
-				m.flush() // with long labels, the deliveries of all endpoints would not fit one transaction
+				m.flush() // with long labels, the deliveries of all endpoints would not fit in one transaction
 			}
 		}
 	}
 	m.emit(Response{ReplyID: in.ReplyID})
 }
 
-// endingPayload has the envelope of a video's payload. client.GangEvent documents its fields.
+// endingPayload is the body of a gang's or an array's event. Its outer fields are the same as in a video's event.
+// client.GangEvent documents the fields.
 type endingPayload struct {
 	ID      string     `json:"id"`
 	Object  string     `json:"object"`

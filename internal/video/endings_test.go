@@ -12,8 +12,8 @@ import (
 
 func (w *world) subscribe(id, tenant string, events ...string) {
 	e := Endpoint{ID: id, Tenant: tenant, URL: "https://example.com/" + id, Events: events, Secrets: []string{"whsec_a"}}
-	if a, _ := w.call(func(reply int) Input { return Register{e, reply} }); a.Err != nil {
-		w.t.Fatalf("%v", a.Err)
+	if resp, _ := w.call(func(reply int) Input { return Register{e, reply} }); resp.Err != nil {
+		w.t.Fatalf("%v", resp.Err)
 	}
 }
 
@@ -32,7 +32,7 @@ func TestEndings_GoOnlyToTheTenantsSubscribedEndpoints(t *testing.T) {
 	w.subscribe("default", "a")
 	w.subscribe("videos", "a", Events...)
 	if len(w.subscribers) > 0 {
-		t.Errorf("video webhooks subscribe %q", w.subscribers)
+		t.Errorf("subscribers with only video webhooks = %q, want none", w.subscribers)
 	}
 	w.subscribe("gangs", "a", EventGangEnded)
 	w.subscribe("arrays", "a", EventArrayEnded)
@@ -57,17 +57,17 @@ func TestEndings_GoOnlyToTheTenantsSubscribedEndpoints(t *testing.T) {
 		t.Errorf("sent:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 	if again := w.announce(endings...); len(again) > 0 {
-		t.Errorf("a repeated announcement sends %v", again)
+		t.Errorf("a repeated announcement sent %v, want nothing", again)
 	}
 	w.call(func(reply int) Input { return Unregister{"other", reply} })
 	if !slices.Equal(w.subscribers, []string{"a"}) {
-		t.Errorf("the subscribers are %q", w.subscribers)
+		t.Errorf("subscribers = %q, want only tenant a", w.subscribers)
 	}
 }
 
-// The world checks the size of each transaction.
+// The test world checks the size of each transaction that it commits.
 func TestEndings_LargestEventFitsSizeLimits(t *testing.T) {
-	const maxBodyBytes = 20_000 // of package webhook
+	const maxBodyBytes = 20_000 // the limit of package webhook
 	w := newWorld(t)
 	for i := range maxEndpoints {
 		w.subscribe(fmt.Sprint("wh_", i), "a", EventGangEnded)
@@ -78,14 +78,14 @@ func TestEndings_LargestEventFitsSizeLimits(t *testing.T) {
 	}
 	started := w.announce(ending)
 	if len(started) != maxEndpoints {
-		t.Fatalf("%d deliveries start", len(started))
+		t.Fatalf("%d deliveries started, want one per endpoint", len(started))
 	}
 	if size := len(started[0].Body); size > maxBodyBytes {
-		t.Errorf("the body has %d bytes", size)
+		t.Errorf("the body has %d bytes, want at most maxBodyBytes", size)
 	}
 }
 
-func TestEndings_ADeadReceiverIsDisabled(t *testing.T) {
+func TestEndings_DisablesUnresponsiveEndpoint(t *testing.T) {
 	w := newWorld(t)
 	w.subscribe("dead", "a", EventGangEnded)
 	endings := make([]ganginfo.Ending, maxPending+10)
@@ -95,6 +95,6 @@ func TestEndings_ADeadReceiverIsDisabled(t *testing.T) {
 	w.announce(endings...)
 	w.restart()
 	if e, err := w.machine.Endpoint("dead"); err != nil || e.Disabled == "" || len(w.kv) != 1+maxPending {
-		t.Errorf("Consul has %d records, and the endpoint is %+v, %v", len(w.kv), e, err)
+		t.Errorf("Consul has %d records, and the endpoint is %+v, %v; want a disabled endpoint with maxPending deliveries", len(w.kv), e, err)
 	}
 }

@@ -22,12 +22,12 @@ var publicMessages = map[string]string{
 	CodeStorage:        "failed to store the video: try again later",
 }
 
-// PublicMessage returns what a customer may read. Message is the cause, and can hold a runner's
-// traceback, node names or addresses.
+// PublicMessage returns the text that customers see for the failure's code. They must not see Message, which can hold
+// a runner's traceback, node names or addresses.
 func (f *Failure) PublicMessage() string { return cmp.Or(publicMessages[f.Code], "the video failed") }
 
-// outgoing returns a delivery as it is sent. The cause is replaced here rather than when the event
-// is stored, to cover the events of earlier releases too.
+// outgoing returns the delivery as it is sent, with the public message in place of the failure's cause. It replaces
+// the cause at sending rather than at storing, so that the events that earlier releases stored are covered too.
 func (d Delivery) outgoing() Delivery {
 	var p payload
 	if json.Unmarshal([]byte(d.Body), &p) == nil && p.Data.Error != nil {
@@ -37,7 +37,8 @@ func (d Delivery) outgoing() Delivery {
 	return d
 }
 
-// logFailure logs the cause of a failure. Cancellations, deadlines and rejections have none to add.
+// logFailure logs why a video failed. It logs nothing for cancelled, expired or rejected videos, whose state already
+// explains the outcome.
 func (m *StateMachine) logFailure(r *Record) {
 	if r.State == Failed && r.Failure != nil && !r.Deleted {
 		m.emit(Log{"video failed", []any{"video", r.ID, "gang", r.ID.GangID(), "tenant", r.Tenant, "code", r.Failure.Code, "cause", r.Failure.Message}})

@@ -31,7 +31,7 @@ func TestOutbox_OmitsInternalFailureMessage(t *testing.T) {
 	w.gangs[id].State = gang.Failed
 	w.gangs[id].Why = traceback
 	w.step(GangUpdated{id, *w.gangs[id]})
-	w.restart() // the next leader sends the stored event, which is also what earlier releases stored
+	w.restart() // the next leader sends the stored event, which has the same form as in earlier releases
 	w.tick(0)
 	w.settle()
 
@@ -41,9 +41,9 @@ func TestOutbox_OmitsInternalFailureMessage(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := event.Data.Error; got == nil || *got != (Failure{CodeGeneration, "the model failed to generate the video"}) || event.Data.ID != id {
-		t.Errorf("sent %s", received[len(received)-1].Body)
+		t.Errorf("event body = %s, want the public message of generation_failed", received[len(received)-1].Body)
 	}
-	if cause := w.last[id].Failure.Message; !strings.Contains(cause, "gpu-17") {
+	if cause := w.lastWritten[id].Failure.Message; !strings.Contains(cause, "gpu-17") {
 		t.Errorf("the record lost the cause: %q", cause)
 	}
 }

@@ -131,7 +131,7 @@ func (w *world) deliver(a Send) SendResult {
 	}
 	for _, before := range w.received[a.URL] {
 		if before.Video == a.Delivery.Video && (before.Type == a.Delivery.Type) != (before.Event == a.Delivery.Event) {
-			w.t.Fatalf("%s of %s is the event %s, and was %s", a.Delivery.Type, a.Delivery.Video, a.Delivery.Event, before.Event)
+			w.t.Fatalf("%s of %s has event ID %s, and an earlier delivery had %s; want one ID per event type", a.Delivery.Type, a.Delivery.Video, a.Delivery.Event, before.Event)
 		}
 	}
 	w.received[a.URL] = append(w.received[a.URL], a.Delivery)

@@ -37,7 +37,7 @@ func (c FrameCounts) String() string {
 	return fmt.Sprintf("%dn+%d", c.Step, c.Offset)
 }
 
-// pad rounds up to the next count in the set.
+// pad rounds a number of frames up to the next count in the set.
 func (c FrameCounts) pad(frames int) int {
 	step := max(1, c.Step)
 	return c.Offset + (max(0, frames-c.Offset)+step-1)/step*step
@@ -54,8 +54,9 @@ func (m *Model) OfferedFPS() []int {
 // length is an offered duration and frame rate, with the frame count that is rendered for them.
 type length struct{ seconds, fps, frames int }
 
-// length resolves seconds, fps and num_frames. Among matches, earlier rates and durations win.
-func (m *Model) length(r *Request) (length, error) {
+// chooseLength resolves a request's seconds, fps and num_frames. If several combinations match, it picks the first
+// listed frame rate, and then the first listed duration.
+func (m *Model) chooseLength(r *Request) (length, error) {
 	durations := m.Seconds
 	rates := m.OfferedFPS()
 	if r.Seconds != 0 {
@@ -85,7 +86,7 @@ func (m *Model) length(r *Request) (length, error) {
 
 // PlaySeconds is the length of the file, which exceeds Seconds if the frame count was padded.
 func (p *Plan) PlaySeconds() float64 {
-	if p.FPS == 0 { // an empty plan
+	if p.FPS == 0 { // the plan is empty
 		return 0
 	}
 	return float64(p.Frames) / float64(p.FPS)

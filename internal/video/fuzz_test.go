@@ -19,16 +19,16 @@ func FuzzRecords(f *testing.F) {
 		r.Files = &Files{}
 		r.Accepted = noon.UnixMilli()
 		e := Endpoint{Version: gang.SchemaVersion, ID: "we_1", Tenant: "a", URL: allEventsURL, Events: Events}
-		s := Delivery{Version: gang.SchemaVersion, ID: "evt_1.we_1", Endpoint: e.ID, Video: r.ID, Type: EventInProgress, Seq: 9}
+		d := Delivery{Version: gang.SchemaVersion, ID: "evt_1.we_1", Endpoint: e.ID, Video: r.ID, Type: EventInProgress, Seq: 9}
 		u := Usage{Version: gang.SchemaVersion, Tenant: "a", Day: DayOf(noon), Cost: 1}
-		f.Add(gang.Encode(r), gang.Encode(u), gang.Encode(e), gang.Encode(s))
+		f.Add(gang.Encode(r), gang.Encode(u), gang.Encode(e), gang.Encode(d))
 	}
 	f.Fuzz(func(t *testing.T, video, usage, endpoint, delivery []byte) {
 		var snapshot Snapshot
 		snapshot.Videos = decodeAtOwnKey(Decode, video, func(r *Record) string { return Key(r.ID) })
 		snapshot.Usage = decodeAtOwnKey(DecodeUsage, usage, func(u *Usage) string { return usageKey(u.Tenant, u.Day) })
 		snapshot.Endpoints = decodeAtOwnKey(DecodeEndpoint, endpoint, func(e *Endpoint) string { return endpointKey(e.ID) })
-		snapshot.Deliveries = decodeAtOwnKey(DecodeDelivery, delivery, func(s *Delivery) string { return deliveryKey(s.ID) })
+		snapshot.Deliveries = decodeAtOwnKey(DecodeDelivery, delivery, func(d *Delivery) string { return deliveryKey(d.ID) })
 		cfg := newWorld(t).cfg
 		for _, inputs := range inputSequences(snapshot) {
 			m := NewStateMachine(cfg, noon, snapshot)
@@ -45,11 +45,11 @@ func FuzzRecords(f *testing.F) {
 
 // decodeAtOwnKey decodes a record under the key that its content implies. It returns nil if the record is invalid.
 func decodeAtOwnKey[T any](decode func(string, []byte) (*T, error), value []byte, key func(*T) string) []*T {
-	var claims T
-	if json.Unmarshal(value, &claims) != nil {
+	var unvalidated T
+	if json.Unmarshal(value, &unvalidated) != nil {
 		return nil
 	}
-	r, err := decode(key(&claims), value)
+	r, err := decode(key(&unvalidated), value)
 	if err != nil {
 		return nil
 	}
@@ -59,8 +59,8 @@ func decodeAtOwnKey[T any](decode func(string, []byte) (*T, error), value []byte
 // inputSequences returns sequences of inputs that could follow for the snapshot's video and delivery.
 func inputSequences(snapshot Snapshot) [][]Input {
 	out := [][]Input{{Create{Record: request("a", "2", nil)}}}
-	for _, s := range snapshot.Deliveries {
-		out = append(out, []Input{Sent{ID: s.ID}, Resend{ID: s.ID}, Sent{s.ID, SendResult{Gone: true}}, Unregister{ID: s.Endpoint}})
+	for _, d := range snapshot.Deliveries {
+		out = append(out, []Input{Sent{ID: d.ID}, Resend{ID: d.ID}, Sent{d.ID, SendResult{Gone: true}}, Unregister{ID: d.Endpoint}})
 	}
 	for _, r := range snapshot.Videos {
 		out = append(out, []Input{Cancel{ID: r.ID}, Stopped{r.ID, gang.ErrNotFound}}, []Input{Delete{ID: r.ID}, Erased{ID: r.ID}}, []Input{

@@ -47,9 +47,9 @@ func (m *Model) gangOfSize(tier string, gpus int) gang.Spec {
 	}
 }
 
-// cannotRun refuses a request if the scheduler refuses even the smallest gang of its model.
-// The scheduler's own reason can describe the cluster, so only `gangd doctor` shows it.
-func (m *Model) cannotRun(smallest gang.SizeRefusal) error {
+// cannotRunError returns the refusal of a request for which the scheduler refuses even the model's smallest gang. It
+// omits the scheduler's own reason, which can describe the cluster. Only `gangd doctor` shows that reason.
+func (m *Model) cannotRunError(smallest gang.SizeRefusal) error {
 	obstacle := "this service cannot give to one video"
 	if smallest.Reason.Code == gang.OverQuota {
 		obstacle = "exceeds your quota"

@@ -35,7 +35,7 @@ type ArchivePage struct {
 	// Last and LastSeq are where the search stopped. They are zero if no match follows the page.
 	Last    ID
 	LastSeq uint64
-	// Indexing means that videos which an earlier release archived may be missing.
+	// Indexing is set while the archive's index is incomplete. Videos that an earlier release archived may then be missing.
 	Indexing bool
 }
 

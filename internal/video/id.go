@@ -35,19 +35,19 @@ func NewID(secret gang.SealKey, tenant, key string) ID {
 	return ID(idPrefix + strings.ToLower(base32.HexEncoding.WithPadding(base32.NoPadding).EncodeToString(mac.Sum(nil)[:16])))
 }
 
-// unique returns the ID without its prefix.
-func (id ID) unique() string { return strings.TrimPrefix(string(id), idPrefix) }
+// suffix returns the ID without its prefix.
+func (id ID) suffix() string { return strings.TrimPrefix(string(id), idPrefix) }
 
 // GangID returns the ID of the gang that renders the video. The mapping is one to one, so submitting the gang again
 // cannot create a second one.
 func (id ID) GangID() gang.ID {
-	unique := id.unique()
+	unique := id.suffix()
 	return gang.ID(id.GangName() + "-" + unique[len(unique)-gang.UniqueLen:])
 }
 
 // GangName returns the name of the gang that renders the video.
 func (id ID) GangName() string {
-	unique := id.unique()
+	unique := id.suffix()
 	return "video-" + unique[:len(unique)-gang.UniqueLen]
 }
 

@@ -26,8 +26,8 @@ func TestModel_SizeForAnImage(t *testing.T) {
 	for image, want := range map[Size]Size{
 		{}: {1280, 720}, {4000, 3000}: {1280, 720}, {832, 480}: {1280, 720}, {500, 500}: {1280, 720}, {3000, 4000}: {480, 832}, {1, 9000}: {480, 832},
 	} {
-		if got, err := m.size(&Request{ImageSize: image}); got != want {
-			t.Errorf("%s gets %s, %v; want %s", image, got, err, want)
+		if got, err := m.chooseSize(&Request{ImageSize: image}); got != want {
+			t.Errorf("size for an image of %s = %s, %v; want %s", image, got, err, want)
 		}
 	}
 	if with, without := (&Request{ImageSize: Size{1, 2}}).Sum("a"), new(Request).Sum("a"); with != without {
@@ -35,8 +35,8 @@ func TestModel_SizeForAnImage(t *testing.T) {
 	}
 }
 
-func TestPlan_InputsAfterAConfigurationChange(t *testing.T) {
-	c := Catalog{Default: "wan-2.2", Models: []Model{models.Models[0]}}
+func TestPlan_RefusesInputsInvalidatedByConfigChange(t *testing.T) {
+	c := Catalog{Default: "wan-2.2", Models: []Model{testCatalog.Models[0]}}
 	c.Models[0].Inputs = []ModelInput{{Name: "a", Param: "a", Type: InputText}, {Name: "b", Param: "b", Type: InputInteger, Max: new(5.0)}}
 	for want, r := range map[string]Request{
 		"has no such input":    {Texts: map[string]string{"gone": "x"}},
@@ -51,12 +51,12 @@ func TestPlan_InputsAfterAConfigurationChange(t *testing.T) {
 }
 
 func TestPlan_TextInputsCountTowardsTheRecordLimit(t *testing.T) {
-	c := Catalog{Default: "wan-2.2", Models: []Model{models.Models[0]}}
+	c := Catalog{Default: "wan-2.2", Models: []Model{testCatalog.Models[0]}}
 	c.Models[0].MaxPromptBytes = MaxPromptBytes
 	c.Models[0].Inputs = []ModelInput{{Name: "a", Param: "a", Type: InputText}}
 	longest := strings.Repeat("a", MaxPromptBytes)
 	if _, err := c.Plan(&Request{Prompt: longest, Texts: map[string]string{"a": longest}}); err == nil || !strings.Contains(err.Error(), "encoded request") {
-		t.Errorf("got %v", err)
+		t.Errorf("Plan = %v, want an error about the size of the encoded request", err)
 	}
 }
 

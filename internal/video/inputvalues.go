@@ -20,15 +20,15 @@ func (r *Request) SetInput(in *ModelInput, value json.RawMessage) error {
 		return gang.RefuseField(in.Name, "%v", err)
 	case in.Type == InputText:
 		text, _ := unquote(value)
-		put(&r.Texts, in.Name, text)
+		setEntry(&r.Texts, in.Name, text)
 	default:
-		put(&r.Inputs, in.Name, value)
+		setEntry(&r.Inputs, in.Name, value)
 	}
 	return nil
 }
 
-// put adds an entry, and allocates the map if it is nil.
-func put[V any](into *map[string]V, key string, value V) {
+// setEntry adds an entry to a map, and allocates the map if it is nil.
+func setEntry[V any](into *map[string]V, key string, value V) {
 	if *into == nil {
 		*into = make(map[string]V)
 	}
@@ -51,7 +51,7 @@ func (r *Request) StoredImages() []gang.Artifact {
 func (r *Record) InputValues() map[string]json.RawMessage {
 	values := maps.Clone(r.Plan.Inputs)
 	for name, text := range r.Request.Texts {
-		put(&values, name, gang.Encode(text))
+		setEntry(&values, name, gang.Encode(text))
 	}
 	return values
 }
@@ -69,13 +69,14 @@ func (m *Model) KeepResolved(r *Request, original *Plan) {
 	r.Inputs = maps.Clone(r.Inputs)
 	for name, value := range original.Inputs {
 		if in := m.Input(name); in != nil && in.Type != InputText {
-			put(&r.Inputs, name, value)
+			setEntry(&r.Inputs, name, value)
 		}
 	}
 }
 
-// checkInputs refuses values that are missing, too long, or not of a declared input. The last
-// happens if the configuration changed since the request was parsed, as it may before a remix.
+// checkInputs refuses a request if a required input is missing, a text is too long, or a value does not match an
+// input that the model declares. The last case occurs if the configuration has changed since the request was parsed,
+// as it may before a remix.
 func (m *Model) checkInputs(r *Request) error {
 	switch {
 	case r.Image != nil && !m.TakesImage:
@@ -104,9 +105,9 @@ func (m *Model) checkInputs(r *Request) error {
 	return nil
 }
 
-// planInputs sets p.Inputs, p.Renamed and p.Steps, and returns the factor for the run time.
-func (m *Model) planInputs(p *Plan, r *Request) (work float64, err error) {
-	work = 1
+// planInputs sets p.Inputs, p.Renamed and p.Steps. It returns the factor by which the inputs scale the run time.
+func (m *Model) planInputs(p *Plan, r *Request) (runTimeFactor float64, err error) {
+	runTimeFactor = 1
 	for i := range m.Inputs {
 		in := &m.Inputs[i]
 		_, isText := r.Texts[in.Name]
@@ -119,7 +120,7 @@ func (m *Model) planInputs(p *Plan, r *Request) (work float64, err error) {
 			continue
 		}
 		if in.Param != in.Name {
-			put(&p.Renamed, in.Name, in.Param)
+			setEntry(&p.Renamed, in.Name, in.Param)
 		}
 		if isText || isImage { // like the prompt, these are stored only in the request
 			continue
@@ -131,10 +132,10 @@ func (m *Model) planInputs(p *Plan, r *Request) (work float64, err error) {
 		if err != nil {
 			return 0, gang.RefuseField(in.Name, "%v", err)
 		}
-		put(&p.Inputs, in.Name, value)
-		work *= in.work(value)
+		setEntry(&p.Inputs, in.Name, value)
+		runTimeFactor *= in.runTimeFactor(value)
 	}
-	return work, nil
+	return runTimeFactor, nil
 }
 
 // ExampleRequest returns a valid request with the highest frame rate and the most expensive inputs.
@@ -145,7 +146,7 @@ func (m *Model) ExampleRequest() (Request, error) {
 	}
 	for i := range m.Inputs {
 		if in := &m.Inputs[i]; in.Type == InputImage {
-			put(&r.Images, in.Name, gang.Artifact{})
+			setEntry(&r.Images, in.Name, gang.Artifact{})
 		} else if err := r.SetInput(in, in.example()); err != nil {
 			return r, err
 		}

@@ -11,9 +11,9 @@ import (
 
 // checkWrite validates a write to a video's record against the previous version.
 func (w *world) checkWrite(id ID, c gang.Change) {
-	old := w.last[id]
+	old := w.lastWritten[id]
 	if c.Value == nil {
-		if _, kept := w.archive[id]; !kept && !old.Deleted {
+		if _, archived := w.archive[id]; !archived && !old.Deleted {
 			w.t.Fatalf("%s was removed from Consul, but is neither archived nor deleted", id)
 		}
 		return
@@ -22,7 +22,7 @@ func (w *world) checkWrite(id ID, c gang.Change) {
 	if err != nil {
 		w.t.Fatalf("%v", err)
 	}
-	w.last[id] = r
+	w.lastWritten[id] = r
 	if g := w.gangs[id]; r.State.Terminal() && g != nil && !g.State.Terminal() {
 		w.t.Fatalf("%s is %s while its gang is %s", id, r.State, g.State)
 	}
@@ -33,22 +33,22 @@ func (w *world) checkWrite(id ID, c gang.Change) {
 		return
 	}
 	if old.State.Terminal() && (r.State != old.State || r.Cost != old.Cost || r.Ended != old.Ended) {
-		w.t.Fatalf("%s was %s, and is %s", id, old.State, r.State)
+		w.t.Fatalf("%s changed after it ended as %s; its state is now %s", id, old.State, r.State)
 	}
 	if r.Progress < old.Progress || r.GPUMillis < old.GPUMillis || r.Deleted != old.Deleted && old.Deleted {
 		w.t.Fatalf("%s regressed to %s from %s", id, c.Value, gang.Encode(old))
 	}
 }
 
-// check verifies that the state machine's memory agrees with the records in Consul, and respects the tenant limits.
-func (w *world) check() {
+// checkInvariants verifies that the state machine's memory agrees with the records in Consul, and respects the tenant limits.
+func (w *world) checkInvariants() {
 	w.t.Helper()
 	type sums struct {
 		live, active, waiting int
 		promised              Money
 		promisedMs            int64
 	}
-	all := make(map[string]sums)
+	sumsByTenant := make(map[string]sums)
 	live := 0
 	for id, v := range w.machine.videos {
 		r := &v.rec
@@ -56,16 +56,16 @@ func (w *world) check() {
 			w.t.Fatalf("the state machine has %s, but Consul has %s", gang.Encode(r), w.kv[Key(id)])
 		}
 		if view, err := w.machine.View(id); err == nil {
-			if view.Progress < w.seen[id] {
-				w.t.Fatalf("%s had %d %%, and has %d", id, w.seen[id], view.Progress)
+			if view.Progress < w.seenProgress[id] {
+				w.t.Fatalf("the progress of %s fell from %d %% to %d", id, w.seenProgress[id], view.Progress)
 			}
-			w.seen[id] = view.Progress
+			w.seenProgress[id] = view.Progress
 		}
 		if r.State.Terminal() {
 			continue
 		}
 		live++
-		s := all[r.Tenant]
+		s := sumsByTenant[r.Tenant]
 		s.live++
 		s.promised += r.Plan.Cost
 		s.promisedMs += max(0, r.Plan.gpuMillis()-r.GPUMillis)
@@ -74,34 +74,34 @@ func (w *world) check() {
 		} else {
 			s.active++
 		}
-		all[r.Tenant] = s
+		sumsByTenant[r.Tenant] = s
 	}
 	for name, t := range w.machine.tenants {
-		got := sums{t.live, t.active, t.waiting.Len(), t.reservedCost, t.reservedMillis}
-		if got != all[name] {
-			w.t.Fatalf("tenant %s has %v by its records, but %v by its counters", name, all[name], got)
+		got := sums{t.liveCount, t.activeCount, t.queued.Len(), t.reservedCost, t.reservedMillis}
+		if got != sumsByTenant[name] {
+			w.t.Fatalf("tenant %s has %v by its records, but %v by its counters", name, sumsByTenant[name], got)
 		}
 		l := t.limits
 		var today Usage
 		if u := t.days[DayOf(w.machine.now)]; u != nil {
 			today = u.Usage
 		}
-		if l.Live > 0 && t.live > l.Live || l.Active > 0 && t.active > l.Active || l.Spend > 0 && today.Cost+t.reservedCost > l.Spend {
-			w.t.Fatalf("tenant %s has %v of %v, and spent %s", name, got, l, today.Cost)
+		if l.Live > 0 && t.liveCount > l.Live || l.Active > 0 && t.activeCount > l.Active || l.Spend > 0 && today.Cost+t.reservedCost > l.Spend {
+			w.t.Fatalf("tenant %s exceeds a limit: counters %v, limits %v, spent %s", name, got, l, today.Cost)
 		}
-		if t.waiting.Len() > 0 && (l.Active == 0 || t.active < l.Active) {
+		if t.queued.Len() > 0 && (l.Active == 0 || t.activeCount < l.Active) {
 			w.t.Fatalf("tenant %s has a queued video and a free slot: %v", name, got)
 		}
 	}
-	if live != w.machine.live {
-		w.t.Fatalf("%d videos are unfinished, but the counter is %d", live, w.machine.live)
+	if live != w.machine.liveCount {
+		w.t.Fatalf("%d videos are unfinished, but the counter is %d", live, w.machine.liveCount)
 	}
 }
 
 // checkAccounts verifies that each video is charged once, and that all GPU time appears in a tenant's usage.
 func (w *world) checkAccounts() {
 	want, got := make(map[string]Usage), make(map[string]Usage)
-	for _, r := range w.last {
+	for _, r := range w.lastWritten {
 		u := want[r.Tenant]
 		u.GPUMillis += r.GPUMillis
 		u.Cost += r.Cost
@@ -112,7 +112,7 @@ func (w *world) checkAccounts() {
 			u.Unsuccessful++
 		}
 		if r.State == Succeeded && r.Cost != r.Plan.Cost || r.State != Succeeded && r.State != Cancelled && r.Cost != 0 || r.Cost > r.Plan.Cost {
-			w.t.Fatalf("%s is %s, and costs %s of %s", r.ID, r.State, r.Cost, r.Plan.Cost)
+			w.t.Fatalf("%s is %s, and was wrongly charged %s of its price %s", r.ID, r.State, r.Cost, r.Plan.Cost)
 		}
 		want[r.Tenant] = u
 	}
@@ -139,10 +139,10 @@ func (w *world) checkAccounts() {
 	}
 }
 
-// checkEnd verifies the properties that hold once the simulation has settled.
-func (w *world) checkEnd() {
-	for _, id := range slices.Sorted(maps.Keys(w.last)) {
-		r := w.last[id]
+// checkSettled verifies the properties that hold once the simulation has settled.
+func (w *world) checkSettled() {
+	for _, id := range slices.Sorted(maps.Keys(w.lastWritten)) {
+		r := w.lastWritten[id]
 		if !r.State.Terminal() {
 			w.t.Fatalf("%s never finished: %s", id, gang.Encode(r))
 		}
@@ -150,9 +150,9 @@ func (w *world) checkEnd() {
 			w.t.Fatalf("%s is %s, but its gang has not ended", id, r.State)
 		}
 		if shown := r.State == Succeeded && !r.Deleted; shown != w.published[id] {
-			w.t.Fatalf("%s is %s, deleted: %t, and published: %t", id, r.State, r.Deleted, w.published[id])
+			w.t.Fatalf("%s is %s, deleted = %t, published = %t; want it published exactly if it succeeded and is not deleted", id, r.State, r.Deleted, w.published[id])
 		}
-		if _, kept := w.archive[id]; kept && r.Deleted {
+		if _, archived := w.archive[id]; archived && r.Deleted {
 			w.t.Fatalf("%s was deleted, and is in the archive", id)
 		}
 		if !r.Deleted {
@@ -180,9 +180,9 @@ func (w *world) checkEvents(r *Record) {
 	}
 	for _, url := range append(w.urls, requestURL) {
 		var received []string
-		for _, s := range w.received[url] {
-			if s.Video == r.ID && !slices.Contains(received, s.Type) {
-				received = append(received, s.Type)
+		for _, d := range w.received[url] {
+			if d.Video == r.ID && !slices.Contains(received, d.Type) {
+				received = append(received, d.Type)
 			}
 		}
 		if !slices.Equal(received, want[url]) {

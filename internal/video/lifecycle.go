@@ -52,7 +52,7 @@ func (m *StateMachine) accept(r Record) *entry {
 	v := &entry{rec: r, isNew: true}
 	m.insert(v)
 	m.markDirty(v)
-	if v.tenant.waiting.Len() == 1 {
+	if v.tenant.queued.Len() == 1 {
 		m.admitFirst(v.tenant)
 	}
 	return v
@@ -82,8 +82,8 @@ func (m *StateMachine) checkLimits(in *Create) error {
 	switch {
 	case in.OverBudget != "":
 		return &LimitError{Quota: true, Reason: in.OverBudget}
-	case m.live >= m.cfg.MaxLive:
-		return fmt.Errorf("create video: %d videos are unfinished; the limit is %d: %w", m.live, m.cfg.MaxLive, gang.ErrOverloaded)
+	case m.liveCount >= m.cfg.MaxLive:
+		return fmt.Errorf("create video: %d videos are unfinished; the limit is %d: %w", m.liveCount, m.cfg.MaxLive, gang.ErrOverloaded)
 	case m.archiveUnavailable && m.ended.size() > m.cfg.MaxEnded+maxArchiveBacklog:
 		return fmt.Errorf("create video: %d videos are waiting for the archive, which is unavailable: %w", m.ended.size()-m.cfg.MaxEnded, gang.ErrOverloaded)
 	case m.deleted.size() > maxDeleted+maxArchiveBacklog:
@@ -132,7 +132,7 @@ func (m *StateMachine) abort(v *entry, to State, why *Failure) {
 	}
 }
 
-// ErrStoreOutage is wrapped if a review failed because of the blob store, and not of the classifier.
+// ErrStoreOutage means that a review failed because of the blob store, and not because of the classifier.
 var ErrStoreOutage = errors.New("the blob store is unavailable")
 
 func (m *StateMachine) handleReviewed(in Reviewed) {
@@ -160,6 +160,7 @@ func (m *StateMachine) handleReviewed(in Reviewed) {
 	}
 }
 
+// retryModeration schedules another attempt at moderation, or fails the video once ModerationWait has passed.
 func (m *StateMachine) retryModeration(v *entry, err error) {
 	if !m.retryTask(v, "moderation is unavailable", m.cfg.ModerationWait, err) {
 		m.finish(v, Failed, &Failure{CodeNotModerated, fmt.Sprintf("moderation did not respond within %s (moderation_wait): %v", m.cfg.ModerationWait, err)})
@@ -175,7 +176,7 @@ func (m *StateMachine) handleStarted(in Started) {
 	switch {
 	case in.Err == nil:
 		v.setGangExists(true)
-		m.startNextTask(v) // it may have been cancelled
+		m.startNextTask(v) // stops the gang if the video was cancelled meanwhile
 	case errors.As(in.Err, &refused):
 		m.finishAfterGang(v, Failed, CodeRefused, refused.Error())
 	default:
@@ -227,7 +228,7 @@ func (m *StateMachine) handleGangUpdated(in GangUpdated) {
 			m.updateProgress(v, g.Progress)
 		}
 	case gang.Succeeded:
-		v.steps = cmp.Or(v.steps, v.rec.Plan.Steps) // the last reports may have been missed
+		v.steps = cmp.Or(v.steps, v.rec.Plan.Steps) // the last progress reports may have been missed
 		v.step = v.steps
 		m.handleGangSuccess(v, g)
 	case gang.Cancelled:
@@ -241,15 +242,17 @@ func (m *StateMachine) handleGangUpdated(in GangUpdated) {
 	}
 }
 
-// handleGangMissing submits or stops the gang again. Either Consul was restored from a backup or the observation is
-// stale, and the result of that action settles which.
+// handleGangMissing repeats the action that submits or stops a gang that was not found. Either Consul was restored
+// from a backup, or the observation is stale. The repeated action handles both cases.
 func (m *StateMachine) handleGangMissing(in GangMissing) {
 	v := m.videos[in.ID]
 	if v == nil || !v.gangExists || v.rec.State != Scheduled && v.rec.State != Running {
 		return
 	}
-	if v.rec.State == Running && !m.transition(v, Scheduled) {
-		return
+	if v.rec.State == Running {
+		if !m.transition(v, Scheduled) {
+			return
+		}
 	}
 	v.setGangExists(false)
 	v.taskPending = false
@@ -369,6 +372,7 @@ func (m *StateMachine) handleInspected(in Inspected) {
 	}
 }
 
+// retryStorage schedules another attempt at a blob store action, or fails the video once storageWait has passed.
 func (m *StateMachine) retryStorage(v *entry, problem string, err error) {
 	if !m.retryTask(v, problem, storageWait, err) {
 		m.finish(v, Failed, &Failure{CodeStorage, fmt.Sprintf("%s: %v", problem, err)})

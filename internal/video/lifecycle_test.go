@@ -18,10 +18,10 @@ func TestLifecycle_Succeeds(t *testing.T) {
 		w.runUntil(id, state)
 	}
 	w.settle()
-	w.checkEnd()
+	w.checkSettled()
 	v, err := w.machine.View(id)
 	if err != nil || v.Progress != 100 || v.Cost != v.Plan.Cost || v.Expires != v.Ended+w.cfg.Retention.Milliseconds() || v.Files == nil {
-		t.Errorf("got %+v, %v", v, err)
+		t.Errorf("View = %+v, %v; want a complete, charged video with files and an expiry", v, err)
 	}
 }
 
@@ -38,7 +38,7 @@ func TestReview_WaitsForUnavailableModeration(t *testing.T) {
 			w.tick(time.Minute)
 		}
 		if reviews < 30 || reviews > 59 {
-			t.Errorf("moderation was called %d times in an hour", reviews)
+			t.Errorf("moderation was called %d times in an hour, want 30 to 59", reviews)
 		}
 		if recovers {
 			delete(w.forced, "moderation")
@@ -46,10 +46,10 @@ func TestReview_WaitsForUnavailableModeration(t *testing.T) {
 		w.settle()
 		w.tick(time.Minute)
 		w.settle()
-		if r := w.last[id]; recovers != (r.State == Succeeded) || !recovers && (r.State != Failed || r.Failure.Code != CodeNotModerated || r.Cost != 0) {
-			t.Errorf("moderation recovers: %t, and the video is %s", recovers, r.State)
+		if r := w.lastWritten[id]; recovers != (r.State == Succeeded) || !recovers && (r.State != Failed || r.Failure.Code != CodeNotModerated || r.Cost != 0) {
+			t.Errorf("moderation recovers: %t, and the video is %s; want succeeded after a recovery, and otherwise failed at no cost", recovers, r.State)
 		}
-		w.checkEnd()
+		w.checkSettled()
 	}
 }
 
@@ -85,10 +85,10 @@ func TestLifecycle_IgnoresStaleInputsAfterTheEnd(t *testing.T) {
 			Inspected{ID: id}, Published{ID: id}, Published{id, errUnavailable})
 		w.settle()
 		if after := w.kv[Key(id)]; !bytes.Equal(before, after) {
-			t.Errorf("it was %s, and is %s", before, after)
+			t.Errorf("stale inputs changed the record from %s to %s", before, after)
 		}
 	}
-	w.checkEnd()
+	w.checkSettled()
 }
 
 func TestLifecycle_PreemptionIsNotAFailure(t *testing.T) {
@@ -105,16 +105,16 @@ func TestLifecycle_PreemptionIsNotAFailure(t *testing.T) {
 		w.forced["the gang"] = "is preempted"
 		w.runUntil(id, Scheduled)
 		delete(w.forced, "the gang")
-		if w.last[id].Progress < progress {
-			t.Fatalf("%d %% were done, and now %d", progress, w.last[id].Progress)
+		if w.lastWritten[id].Progress < progress {
+			t.Fatalf("a preemption lowered the progress from %d %% to %d", progress, w.lastWritten[id].Progress)
 		}
-		progress = w.last[id].Progress
+		progress = w.lastWritten[id].Progress
 	}
 	w.settle()
-	w.checkEnd()
+	w.checkSettled()
 	w.requireState(id, Succeeded)
-	if progress == 0 || w.last[id].Attempt != 3*infraRetries+1 || len(w.specs) != 1 {
-		t.Errorf("progress %d %%, after %d attempts of %d gangs", progress, w.last[id].Attempt, len(w.specs))
+	if progress == 0 || w.lastWritten[id].Attempt != 3*infraRetries+1 || len(w.specs) != 1 {
+		t.Errorf("progress %d %%, after %d attempts of %d gangs; want some progress, and one gang with an attempt per preemption", progress, w.lastWritten[id].Attempt, len(w.specs))
 	}
 }
 
@@ -132,7 +132,7 @@ func TestLifecycle_ExpiresAtDeadline(t *testing.T) {
 			want = Succeeded
 		}
 		w.requireState(id, want)
-		w.checkEnd()
+		w.checkSettled()
 	}
 }
 
@@ -155,24 +155,24 @@ func TestLifecycle_FailsAfterLongBlobStoreOutage(t *testing.T) {
 		w.forced[what] = forced
 		id := w.mustCreate(request("a", "1", nil))
 		w.settle()
-		state := w.last[id].State
+		state := w.lastWritten[id].State
 		w.tick(storageWait - time.Minute)
 		w.settle()
 		w.requireState(id, state)
 		w.tick(2 * time.Minute)
 		w.settle()
 		w.requireState(id, Failed)
-		if r := w.last[id]; r.Failure.Code != CodeStorage || r.Cost != 0 {
-			t.Errorf("%s %s: %+v", what, forced, r.Failure)
+		if r := w.lastWritten[id]; r.Failure.Code != CodeStorage || r.Cost != 0 {
+			t.Errorf("when %s %s, failure = %+v; want storage_unavailable at no cost", what, forced, r.Failure)
 		}
 		delete(w.forced, what)
 		w.tick(time.Minute)
 		w.settle()
-		w.checkEnd()
+		w.checkSettled()
 	}
 }
 
-// This happens if Consul is restored from a backup, for example.
+// A gang can go missing if Consul is restored from a backup, for example.
 func TestLifecycle_ResubmitsMissingGang(t *testing.T) {
 	for _, cancelled := range []bool{false, true} {
 		w := newWorld(t)
@@ -187,6 +187,6 @@ func TestLifecycle_ResubmitsMissingGang(t *testing.T) {
 		w.step(GangMissing{id})
 		w.settle()
 		w.requireState(id, want)
-		w.checkEnd()
+		w.checkSettled()
 	}
 }

@@ -58,11 +58,12 @@ type StateMachine struct {
 	now, callerTime time.Time
 	seq             uint64 // the last sequence number assigned
 
-	videos  map[ID]*entry
-	bySeq   btree.Map[uint64, *entry]
-	bySum   map[string]*entry
-	tenants map[string]*tenant
-	live    int
+	videos map[ID]*entry
+	bySeq  btree.Map[uint64, *entry]
+	// bySum maps a request's digest, Record.Sum, to the latest video with that digest.
+	bySum     map[string]*entry
+	tenants   map[string]*tenant
+	liveCount int
 	// wakeups orders videos by when a tick must next check them.
 	wakeups timerQueue[*entry]
 	// ended and deleted order the finished videos by end time. Videos that their users deleted are in deleted, and
@@ -84,7 +85,7 @@ type StateMachine struct {
 	retries    timerQueue[*delivery]
 	lastPruned time.Time
 
-	dirtyRecords []record // records to write in the current transaction
+	dirtyRecords []record // the records to write in the current transaction
 	out          Effects
 }
 
@@ -94,7 +95,8 @@ type record interface {
 	dirtyFlag() *bool
 }
 
-// entry holds a video's record, and the in-memory state that a new leader rebuilds or does without.
+// entry holds a video's record and its in-memory state. That state is not stored: a new leader rebuilds it, or does
+// not need it.
 type entry struct {
 	rec     Record
 	isNew   bool
@@ -113,7 +115,7 @@ type entry struct {
 	// gangExists is set once the scheduler has accepted the video's gang.
 	gangExists  bool
 	step, steps int
-	updated     int64
+	updatedAt   int64
 	writtenAt   int64
 	node        string // the node of its gang's first member
 }
@@ -182,6 +184,7 @@ func (m *StateMachine) advanceClock(now time.Time) {
 	m.now = now
 }
 
+// millis returns the state machine's time in Unix milliseconds.
 func (m *StateMachine) millis() int64 { return m.now.UnixMilli() }
 
 func (m *StateMachine) apply(in Input) {
@@ -269,6 +272,7 @@ func (m *StateMachine) flush() {
 	m.out.Batches = append(m.out.Batches, batch)
 }
 
+// tenant returns the tenant with the given name, and adds it if it is unknown.
 func (m *StateMachine) tenant(name string) *tenant {
 	t := m.tenants[name]
 	if t == nil {
@@ -291,10 +295,10 @@ func (m *StateMachine) blankTenant(name string) *tenant {
 func (m *StateMachine) insert(v *entry) {
 	r := &v.rec
 	v.tenant = m.tenant(r.Tenant)
-	v.updated = max(m.millis(), r.Entered+1)
+	v.updatedAt = max(m.millis(), r.Entered+1)
 	m.seq = max(m.seq, r.Seq)
 	m.videos[r.ID] = v
-	if same := m.bySum[r.Sum]; same == nil || same.rec.Seq < r.Seq {
+	if identical := m.bySum[r.Sum]; identical == nil || identical.rec.Seq < r.Seq {
 		m.bySum[r.Sum] = v
 	}
 	m.bySeq.Set(r.Seq, v)
@@ -310,7 +314,7 @@ func (m *StateMachine) insert(v *entry) {
 		m.countLive(v, 1)
 	}
 	if r.State == Queued {
-		v.tenant.waiting.Set(r.Seq, v)
+		v.tenant.queued.Set(r.Seq, v)
 		m.tenantsToAdmit = append(m.tenantsToAdmit, v.tenant)
 	}
 }
@@ -318,22 +322,22 @@ func (m *StateMachine) insert(v *entry) {
 // countLive adds an unfinished video to the counters that limits are checked against (n = 1), or removes it (n = -1).
 func (m *StateMachine) countLive(v *entry, n int) {
 	t := v.tenant
-	m.live += n
-	t.live += n
+	m.liveCount += n
+	t.liveCount += n
 	t.reservedCost += Money(n) * v.rec.Plan.Cost
 	t.reservedMillis += int64(n) * max(0, v.rec.Plan.gpuMillis()-v.rec.GPUMillis)
 	if v.rec.State != Queued {
-		t.active += n
+		t.activeCount += n
 	}
 }
 
 func (v *entry) view() View {
-	return View{Record: v.rec, Step: v.step, Steps: v.steps, Updated: v.updated}
+	return View{Record: v.rec, Step: v.step, Steps: v.steps, Updated: v.updatedAt}
 }
 
 // notifyWatchers advances the video's update time, and emits Changed.
 func (m *StateMachine) notifyWatchers(v *entry) {
-	v.updated = max(v.updated+1, m.millis())
+	v.updatedAt = max(v.updatedAt+1, m.millis())
 	m.emit(Changed{v.rec.ID})
 }
 
@@ -346,7 +350,7 @@ func (m *StateMachine) transition(v *entry, to State) bool {
 		return false
 	}
 	m.countLive(v, -1)
-	v.tenant.waiting.Delete(v.rec.Seq)
+	v.tenant.queued.Delete(v.rec.Seq)
 	v.rec.State = next
 	v.rec.Entered = m.millis()
 	v.rec.StepsDone = v.step
@@ -379,8 +383,12 @@ func (m *StateMachine) admitWaiting() {
 
 // admitFirst admits the tenant's oldest queued video if the tenant is below its active limit, and reports whether it did.
 func (m *StateMachine) admitFirst(t *tenant) bool {
-	_, v, ok := t.waiting.Min()
-	if !ok || t.limits.Active > 0 && t.active >= t.limits.Active || !m.transition(v, Moderating) {
+	_, v, ok := t.queued.Min()
+	atLimit := t.limits.Active > 0 && t.activeCount >= t.limits.Active
+	if !ok || atLimit {
+		return false
+	}
+	if !m.transition(v, Moderating) {
 		return false
 	}
 	m.startNextTask(v)

@@ -23,7 +23,7 @@ func loadedMachine(b *testing.B) *StateMachine {
 		r.Request.Prompt = fmt.Sprintf("%0200d", i)
 		r.ID = NewID(secret, r.Tenant, fmt.Sprint(i))
 		r.Sum = r.Request.Sum(r.Tenant)
-		plan, err := models.Plan(&r.Request)
+		plan, err := testCatalog.Plan(&r.Request)
 		if err != nil {
 			b.Fatal(err)
 		}

@@ -28,10 +28,10 @@ func TestStateMachine_InvariantsHoldUnderRandomFaults(t *testing.T) {
 		}
 		w.committedBeforeCrash = func(n int) int { return rapid.IntRange(0, n).Draw(t, "written") }
 		drawVideo := func(t *rapid.T) ID {
-			if len(w.last) == 0 {
+			if len(w.lastWritten) == 0 {
 				t.Skip("there is no video")
 			}
-			return rapid.SampledFrom(slices.Sorted(maps.Keys(w.last))).Draw(t, "of")
+			return rapid.SampledFrom(slices.Sorted(maps.Keys(w.lastWritten))).Draw(t, "of")
 		}
 		t.Repeat(map[string]func(*rapid.T){
 			"create":     func(t *rapid.T) { w.createRandom(t) },
@@ -68,7 +68,7 @@ func TestStateMachine_InvariantsHoldUnderRandomFaults(t *testing.T) {
 			"late gang update": func(t *rapid.T) {
 				id := drawVideo(t)
 				if w.gangs[id] == nil {
-					t.Skip("it has no gang")
+					t.Skip("the video has no gang")
 				}
 				if w.gangs[id].State.Terminal() && !w.isArchiving(id) {
 					w.gangs[id].GPUMillis += 100
@@ -83,17 +83,17 @@ func TestStateMachine_InvariantsHoldUnderRandomFaults(t *testing.T) {
 			w.tick(2 * time.Minute)
 		}
 		w.settle()
-		w.checkEnd()
+		w.checkSettled()
 	})
 }
 
 // isArchiving reports whether a video is being archived, or has been. GPU time reported from then on would reach the
 // tenant's usage, but not the archived copy.
 func (w *world) isArchiving(id ID) bool {
-	_, kept := w.archive[id]
-	return kept || slices.ContainsFunc(w.tasks, func(a Action) bool {
-		archive, is := a.(Archive)
-		return is && archive.Record.ID == id
+	_, archived := w.archive[id]
+	return archived || slices.ContainsFunc(w.tasks, func(a Action) bool {
+		archive, ok := a.(Archive)
+		return ok && archive.Record.ID == id
 	})
 }
 
@@ -107,28 +107,28 @@ func (w *world) createRandom(t *rapid.T) {
 			r.DeadlineSeconds = 7200
 		}
 	})
-	if _, kept := w.archive[r.ID]; kept && !w.machine.Has(r.ID) {
+	if _, archived := w.archive[r.ID]; archived && !w.machine.Has(r.ID) {
 		return // the service responds from the archive
 	}
-	before := w.last[r.ID]
+	before := w.lastWritten[r.ID]
 	if before != nil && !w.machine.Has(r.ID) {
 		return // it was deleted long ago
 	}
-	again := before != nil && !before.Deleted && w.now.UnixMilli()-before.Accepted < 60_000
+	canRetry := before != nil && !before.Deleted && w.now.UnixMilli()-before.Accepted < 60_000
 	in := Create{Record: r}
-	if again && rapid.Bool().Draw(t, "without its key") {
+	if canRetry && rapid.Bool().Draw(t, "without its key") {
 		in.Retry = true
 		in.Record.ID = NewID(secret, tenant, "random")
 	}
-	a, responded := w.call(func(reply int) Input { in.ReplyID = reply; return in })
+	resp, responded := w.call(func(reply int) Input { in.ReplyID = reply; return in })
 	var limit *LimitError
 	switch {
-	case !responded || errors.As(a.Err, &limit) && before == nil:
+	case !responded || errors.As(resp.Err, &limit) && before == nil:
 	case before != nil && before.Deleted:
-		if !errors.Is(a.Err, ErrKeyTaken) {
-			t.Fatalf("a key whose video was deleted: %v", a.Err)
+		if !errors.Is(resp.Err, ErrKeyTaken) {
+			t.Fatalf("create with a deleted video's key = %v, want ErrKeyTaken", resp.Err)
 		}
-	case a.Err != nil || a.Video.ID != r.ID || a.Replayed != (before != nil):
-		t.Fatalf("requested %s (existing: %t), got %s (replayed: %t), %v", r.ID, before != nil, cmp.Or(a.Video.ID, "nothing"), a.Replayed, a.Err)
+	case resp.Err != nil || resp.Video.ID != r.ID || resp.Replayed != (before != nil):
+		t.Fatalf("requested %s (existing: %t), got %s (replayed: %t), %v", r.ID, before != nil, cmp.Or(resp.Video.ID, "nothing"), resp.Replayed, resp.Err)
 	}
 }

@@ -22,7 +22,7 @@ type (
 		OverBudget string
 		ReplyID    int
 	}
-	// Cancel stops an unfinished video. Delete also removes the video and its files.
+	// Cancel stops an unfinished video. Delete stops it too, and also removes the video and its files.
 	Cancel struct {
 		ID      ID
 		ReplyID int

@@ -24,7 +24,7 @@ type Model struct {
 	// Sizes and Seconds list the supported sizes and durations. The first of each is the default.
 	Sizes   []Size
 	Seconds []int
-	// FramesPerSecond and Steps are the defaults, at which Measured applies.
+	// FramesPerSecond and Steps are the defaults. The run times in Measured were taken with them.
 	FramesPerSecond, Steps int
 	// Measured holds the run times from which gang sizes, expected times and prices are derived.
 	Measured RunTimeTable
@@ -48,13 +48,14 @@ type Model struct {
 	// TakesImage is set if a request may supply the first frame.
 	TakesImage bool
 
-	// The remaining fields are omitted if unset, so that the configuration digest equals that of 0.5.
+	// The remaining fields are omitted from JSON if unset, so that a configuration without them has the same digest
+	// as in release 0.5.
 
-	// FrameRates starts with FramesPerSecond. It is nil if fps is a single number.
+	// FrameRates lists the supported frame rates, starting with FramesPerSecond. It is nil if the model supports only one.
 	FrameRates    []int       `json:",omitempty"`
 	FrameCounts   FrameCounts `json:",omitzero"`
 	RequiresImage bool        `json:",omitempty"`
-	// Strict refuses unknown request fields.
+	// Strict is set if requests with unknown fields are refused.
 	Strict bool         `json:",omitempty"`
 	Inputs []ModelInput `json:",omitempty"`
 }

@@ -48,14 +48,16 @@ type ModelInput struct {
 	Default  json.RawMessage
 	Min, Max *float64
 	Choices  []string
-	// Factors multiply the run time, by the value of a choice or boolean. Other values have factor 1.
+	// Factors maps a value of a choice or boolean input to the factor by which it multiplies the run time. Values
+	// that are not listed have factor 1.
 	Factors map[string]float64
-	// Proportional multiplies the run time by the value divided by the default.
+	// Proportional is set if the run time is multiplied by the value divided by the default.
 	Proportional bool
 }
 
-// DeclaresInputs reports whether the model refuses an aspect_ratio, num_frames or fps that it does
-// not offer. Other models ignore them.
+// DeclaresInputs reports whether the model declares inputs, or another setting that describes which requests it
+// accepts. Such a model refuses an aspect_ratio, num_frames or fps that it does not offer. Other models ignore those
+// fields.
 func (m *Model) DeclaresInputs() bool {
 	return len(m.Inputs) > 0 || len(m.FrameRates) > 0 || m.FrameCounts != FrameCounts{} || m.RequiresImage || m.Strict
 }
@@ -127,13 +129,13 @@ func (in *ModelInput) parseNumber(text string) (json.RawMessage, error) {
 	case math.Abs(f) > MaxInputNumber:
 		return nil, fmt.Errorf("is out of range: %.40s", text)
 	case f == 0:
-		f = 0 // not -0
+		f = 0 // turns -0 into 0
 	}
 	return gang.Encode(f), nil
 }
 
-// work is the factor by which a canonical value scales the run time.
-func (in *ModelInput) work(value json.RawMessage) float64 {
+// runTimeFactor returns the factor by which a canonical value scales the run time.
+func (in *ModelInput) runTimeFactor(value json.RawMessage) float64 {
 	text, _ := unquote(value)
 	if in.Proportional {
 		amount, _ := strconv.ParseFloat(text, 64)
@@ -146,7 +148,8 @@ func (in *ModelInput) work(value json.RawMessage) float64 {
 	return 1
 }
 
-// example returns a valid value of an input that is not an image: the most expensive one, if any is.
+// example returns a valid value for an input that is not an image. If the value affects the price, it returns the
+// most expensive one.
 func (in *ModelInput) example() json.RawMessage {
 	candidates := []string{"0"}
 	switch {
@@ -161,7 +164,7 @@ func (in *ModelInput) example() json.RawMessage {
 	}
 	var best json.RawMessage
 	for _, text := range candidates {
-		if value := gang.Encode(text); best == nil || in.work(value) > in.work(best) {
+		if value := gang.Encode(text); best == nil || in.runTimeFactor(value) > in.runTimeFactor(best) {
 			best = value
 		}
 	}

@@ -98,7 +98,7 @@ type endpoint struct {
 	rec            Endpoint
 	removed, dirty bool
 	tenant         *tenant
-	// pending holds the unfinished deliveries, by Seq.
+	// pending holds the unfinished deliveries, keyed by Seq.
 	pending btree.Map[uint64, *delivery]
 	queue   *sendQueue
 	// history holds the finished deliveries, oldest first.
@@ -115,10 +115,10 @@ func (e *endpoint) change() gang.Change {
 	return change
 }
 
-// sendQueue holds the deliveries that are ready to send, by Seq, and counts the deliveries in flight.
+// sendQueue holds the deliveries that are ready to send, keyed by Seq, and counts the deliveries in flight.
 type sendQueue struct {
-	ready   btree.Map[uint64, *delivery]
-	sending int
+	ready    btree.Map[uint64, *delivery]
+	inFlight int
 }
 
 // delivery holds a delivery's record and its in-memory state.
@@ -139,6 +139,7 @@ func (d *delivery) change() gang.Change {
 	return change
 }
 
+// restoreOutbox loads the stored endpoints and deliveries, and starts sending the pending ones.
 func (m *StateMachine) restoreOutbox(snapshot Snapshot) {
 	for _, e := range snapshot.Endpoints {
 		m.addEndpoint(&endpoint{rec: *e})
@@ -186,26 +187,26 @@ func (m *StateMachine) addDelivery(d *delivery) {
 func (m *StateMachine) register(in Register) {
 	e := in.Endpoint
 	t := m.tenant(e.Tenant)
-	old := m.endpoints[e.ID]
+	target := m.endpoints[e.ID]
 	switch {
-	case old != nil && old.rec.Tenant != e.Tenant, old == nil && len(e.Secrets) > 1: // not this tenant's, or removed during a secret rotation
+	case target != nil && target.rec.Tenant != e.Tenant, target == nil && len(e.Secrets) > 1: // the endpoint is another tenant's, or was removed during a secret rotation
 		m.emit(Response{ReplyID: in.ReplyID, Err: fmt.Errorf("change endpoint %s: %w", e.ID, ErrNotFound)})
 		return
-	case old == nil && len(t.endpoints) >= maxEndpoints:
+	case target == nil && len(t.endpoints) >= maxEndpoints:
 		m.emit(Response{ReplyID: in.ReplyID, Err: gang.Refuse("%s has reached the limit of %d endpoints: remove one", e.Tenant, maxEndpoints)})
 		return
-	case old == nil:
-		old = &endpoint{rec: e}
-		m.addEndpoint(old)
+	case target == nil:
+		target = &endpoint{rec: e}
+		m.addEndpoint(target)
 	}
 	e.Version = gang.SchemaVersion
-	e.PerRequest = old.rec.PerRequest
+	e.PerRequest = target.rec.PerRequest
 	e.Secrets = e.Secrets[:min(len(e.Secrets), maxSecrets)]
-	old.rec = e
-	m.markDirty(old)
+	target.rec = e
+	m.markDirty(target)
 	m.updateSubscribers()
 	m.emit(Response{ReplyID: in.ReplyID})
-	m.sendNext(old)
+	m.sendNext(target)
 }
 
 func (m *StateMachine) unregister(in Unregister) {
@@ -239,7 +240,7 @@ func (m *StateMachine) removeEndpoint(e *endpoint) {
 func (m *StateMachine) removeDelivery(d *delivery) {
 	m.unscheduleDelivery(d)
 	if d.sending { // its result will be ignored, so free its slot here
-		d.endpoint.queue.sending--
+		d.endpoint.queue.inFlight--
 	}
 	d.endpoint.pending.Delete(d.rec.Seq)
 	d.endpoint.tenant.deliveries.Delete(d.rec.Seq)
@@ -270,7 +271,7 @@ func (m *StateMachine) queueRequestWebhook(v *entry, event string) {
 		return
 	}
 	e := &endpoint{rec: Endpoint{
-		Version: gang.SchemaVersion, ID: "once_" + v.rec.ID.unique(), Tenant: v.rec.Tenant, URL: v.rec.Request.Webhook,
+		Version: gang.SchemaVersion, ID: "once_" + v.rec.ID.suffix(), Tenant: v.rec.Tenant, URL: v.rec.Request.Webhook,
 		Secrets: []string{v.rec.WebhookSecret}, Created: m.millis(), PerRequest: true,
 	}}
 	m.addEndpoint(e)
@@ -334,7 +335,7 @@ type payload struct {
 }
 
 func eventID(id ID, event string) string {
-	return fmt.Sprintf("evt_%s_%d", id.unique(), slices.Index(Events, event))
+	return fmt.Sprintf("evt_%s_%d", id.suffix(), slices.Index(Events, event))
 }
 
 func deliveryID(event, endpoint string) string { return event + "." + endpoint }
@@ -343,9 +344,9 @@ func deliveryID(event, endpoint string) string { return event + "." + endpoint }
 // must follow the video's unfinished in-progress event goes in neither, and scheduleSuccessors picks it up later.
 func (m *StateMachine) scheduleDelivery(d *delivery) {
 	r := &d.rec
-	start := m.deliveries[deliveryID(eventID(r.Video, EventInProgress), r.Endpoint)]
+	inProgress := m.deliveries[deliveryID(eventID(r.Video, EventInProgress), r.Endpoint)]
 	switch {
-	case d.sending || start != nil && start != d && start.rec.Finished == 0:
+	case d.sending || inProgress != nil && inProgress != d && inProgress.rec.Finished == 0:
 	case r.NextAttempt > m.millis():
 		m.retries.add(r.NextAttempt, r.Seq, d)
 	default:
@@ -360,17 +361,18 @@ func (m *StateMachine) unscheduleDelivery(d *delivery) {
 
 // sendNext starts deliveries from the endpoint's send queue, up to maxSending.
 func (m *StateMachine) sendNext(e *endpoint) {
-	for (e.rec.PerRequest || !e.removed && e.rec.Disabled == "") && e.queue.sending < maxSending {
+	for (e.rec.PerRequest || !e.removed && e.rec.Disabled == "") && e.queue.inFlight < maxSending {
 		_, d, ok := e.queue.ready.PopMin()
 		if !ok {
 			return
 		}
 		d.sending = true
-		e.queue.sending++
+		e.queue.inFlight++
 		m.emit(Send{d.rec.outgoing(), d.endpoint.rec.URL, d.endpoint.rec.Secrets})
 	}
 }
 
+// handleSent records the result of an attempt, and then finishes the delivery or schedules its retry.
 func (m *StateMachine) handleSent(in Sent) {
 	d := m.deliveries[in.ID]
 	if d == nil || !d.sending {
@@ -379,7 +381,7 @@ func (m *StateMachine) handleSent(in Sent) {
 	e := d.endpoint
 	r := &d.rec
 	d.sending = false
-	e.queue.sending--
+	e.queue.inFlight--
 	if in.Result.Busy { // nothing was sent, so this is not a failure of the endpoint
 		r.NextAttempt = m.now.Add(busyDelay).UnixMilli()
 		m.scheduleDelivery(d)
@@ -392,7 +394,7 @@ func (m *StateMachine) handleSent(in Sent) {
 	r.Status = in.Result.Status
 	r.Error = truncateMessage(in.Result.Err)
 	m.markDirty(d)
-	at, more := m.cfg.NextSend(r.Attempts, time.UnixMilli(r.FirstAttempt), m.now, in.Result.RetryAfter, jitter(r))
+	at, retry := m.cfg.NextSend(r.Attempts, time.UnixMilli(r.FirstAttempt), m.now, in.Result.RetryAfter, jitter(r))
 	switch {
 	case in.Result.Delivered:
 		r.Delivered = true
@@ -401,7 +403,7 @@ func (m *StateMachine) handleSent(in Sent) {
 		e.rec.Disabled = "the endpoint returned 410 Gone"
 		m.markDirty(e)
 		m.finishDelivery(d)
-	case in.Result.Permanent || !more:
+	case in.Result.Permanent || !retry:
 		m.finishDelivery(d)
 	default:
 		r.NextAttempt = at.UnixMilli()
@@ -434,7 +436,7 @@ func (m *StateMachine) finishDelivery(d *delivery) {
 	}
 }
 
-// scheduleSuccessors schedules the video's final event, which may have been waiting for the delivery s.
+// scheduleSuccessors schedules the video's final event, which may have been waiting for the delivery d.
 func (m *StateMachine) scheduleSuccessors(d *delivery) {
 	for _, event := range Events[1:] {
 		if next := m.deliveries[deliveryID(eventID(d.rec.Video, event), d.rec.Endpoint)]; next != nil && next.rec.Finished == 0 {
@@ -478,14 +480,14 @@ func (m *StateMachine) sendDue() {
 // pruneOutbox removes the deliveries that finished more than historyTTL ago. If the endpoint is disabled, it also
 // removes pending deliveries of that age.
 func (m *StateMachine) pruneOutbox(e *endpoint) {
-	before := m.millis() - historyTTL.Milliseconds()
-	for len(e.history) > 0 && e.history[0].rec.Finished < before {
+	cutoff := m.millis() - historyTTL.Milliseconds()
+	for len(e.history) > 0 && e.history[0].rec.Finished < cutoff {
 		m.removeDelivery(e.history[0])
 		e.history = e.history[1:]
 	}
 	for e.rec.Disabled != "" {
 		_, d, ok := e.pending.Min()
-		if !ok || d.sending || d.rec.Created >= before {
+		if !ok || d.sending || d.rec.Created >= cutoff {
 			return
 		}
 		m.removeDelivery(d)

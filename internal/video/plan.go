@@ -24,7 +24,8 @@ type Plan struct {
 	Frames  int    `json:"frames"`
 	Steps   int    `json:"steps"`
 	FPS     int    `json:"fps,omitempty"`
-	// Inputs holds the scalar inputs and the defaults by name. Renamed maps names to params where they differ.
+	// Inputs holds the values of the scalar inputs, including defaults, keyed by name. Renamed maps an input's name
+	// to the runner's name for it, if the two differ.
 	Inputs  map[string]json.RawMessage `json:"inputs,omitempty"`
 	Renamed map[string]string          `json:"renamed,omitempty"`
 	// GPUs is the preferred GPU count, and RunMillis is the expected run time with that count.
@@ -49,7 +50,8 @@ func (p *Plan) param(input string) string { return cmp.Or(p.Renamed[input], inpu
 // Plan validates a request, and resolves it against its model. Errors are refusals that name the invalid field.
 func (c *Catalog) Plan(r *Request) (*Plan, error) { return c.PlanWithout(r, nil) }
 
-// PlanWithout is like Plan, but avoids the GPU counts that the scheduler refuses, which are in ascending order.
+// PlanWithout is like Plan, but avoids the GPU counts that the scheduler refuses. refused must be sorted by ascending
+// GPU count.
 func (c *Catalog) PlanWithout(r *Request, refused []gang.SizeRefusal) (*Plan, error) {
 	if err := r.check(); err != nil {
 		return nil, err
@@ -62,11 +64,11 @@ func (c *Catalog) PlanWithout(r *Request, refused []gang.SizeRefusal) (*Plan, er
 	if err != nil {
 		return nil, err
 	}
-	size, err := m.size(r)
+	size, err := m.chooseSize(r)
 	if err != nil {
 		return nil, err
 	}
-	l, err := m.length(r)
+	length, err := m.chooseLength(r)
 	if err != nil {
 		return nil, err
 	}
@@ -77,33 +79,33 @@ func (c *Catalog) PlanWithout(r *Request, refused []gang.SizeRefusal) (*Plan, er
 		return nil, err
 	}
 	p := &Plan{
-		Model: m.Name, Size: size.String(), Seconds: l.seconds, Tier: tier.Name, Frames: l.frames, FPS: l.fps, Steps: m.Steps,
+		Model: m.Name, Size: size.String(), Seconds: length.seconds, Tier: tier.Name, Frames: length.frames, FPS: length.fps, Steps: m.Steps,
 		DeadlineSeconds: cmp.Or(r.DeadlineSeconds, int(tier.Deadline/time.Second)),
 	}
-	work, err := m.planInputs(p, r)
+	runTimeFactor, err := m.planInputs(p, r)
 	if err != nil {
 		return nil, err
 	}
 	// Run times were measured at the default frame rate.
-	expected := scaled(m.Measured.Estimate(size, float64(l.frames)/float64(m.FramesPerSecond)), work)
+	runTimes := scaleRunTimes(m.Measured.Estimate(size, float64(length.frames)/float64(m.FramesPerSecond)), runTimeFactor)
 	for _, refusal := range refused {
-		delete(expected, refusal.GPUs)
+		delete(runTimes, refusal.GPUs)
 	}
-	if len(expected) == 0 {
-		return nil, m.cannotRun(refused[0])
+	if len(runTimes) == 0 {
+		return nil, m.cannotRunError(refused[0])
 	}
-	p.GPUs = fewestGPUs(expected, tier.Within)
-	p.RunMillis = expected[p.GPUs].Milliseconds()
+	p.GPUs = fewestGPUs(runTimes, tier.Within)
+	p.RunMillis = runTimes[p.GPUs].Milliseconds()
 	p.Cost = tier.Price.times(p.GPUSeconds())
-	p.Gang, err = m.gang(p, size, expected)
+	p.Gang, err = m.gangSpec(p, size, runTimes)
 	if err != nil {
 		return nil, err
 	}
 	if err := m.checkDeadline(r, p); err != nil {
 		return nil, err
 	}
-	if n := p.encodedBytes(r); n > maxEncoded {
-		return nil, gang.RefuseField("prompt", "the encoded request has %d bytes of JSON; the limit is %d (control characters, <, > and & count as six each)", n, maxEncoded)
+	if n := p.encodedBytes(r); n > maxEncodedBytes {
+		return nil, gang.RefuseField("prompt", "the encoded request has %d bytes of JSON; the limit is %d (control characters, <, > and & count as six each)", n, maxEncodedBytes)
 	}
 	return p, nil
 }
@@ -118,21 +120,21 @@ func (p *Plan) encodedBytes(r *Request) int {
 	return n
 }
 
-// maxEncoded limits the encoded size of a request. It leaves space for the names of the params that Spec adds, and
+// maxEncodedBytes limits the encoded size of a request. It leaves space for the names of the params that Spec adds, and
 // for the other records in the video's transaction.
-const maxEncoded = gang.MaxParamsSize - 128
+const maxEncodedBytes = gang.MaxParamsSize - 128
 
 // Offers reports whether the model supports the size, aspect ratio, duration, frame count and frame rate of a request.
 func (m *Model) Offers(r *Request) bool {
-	_, sizeErr := m.size(r)
-	_, lengthErr := m.length(r)
+	_, sizeErr := m.chooseSize(r)
+	_, lengthErr := m.chooseLength(r)
 	return sizeErr == nil && lengthErr == nil
 }
 
-func join[T any](all []T, text func(T) string) string {
+func join[T any](values []T, format func(T) string) string {
 	var out []string
-	for _, one := range all {
-		out = append(out, text(one))
+	for _, value := range values {
+		out = append(out, format(value))
 	}
 	return strings.Join(out, ", ")
 }
@@ -141,10 +143,10 @@ func join[T any](all []T, text func(T) string) string {
 // not count.
 const infraRetries = 5
 
-// gang returns the spec of the gang that runs a plan. If GPUs are scarce, the gang may shrink to a smaller measured
-// size. It never grows: each member has as many GPUs as the preferred size has on one node, so a larger gang would
-// span several nodes.
-func (m *Model) gang(p *Plan, size Size, expected map[int]time.Duration) (gang.Spec, error) {
+// gangSpec returns the spec of the gang that runs a plan. If GPUs are scarce, the gang may shrink to a smaller
+// measured size. It never grows: each member has as many GPUs as the preferred size has on one node, so a larger gang
+// would span several nodes.
+func (m *Model) gangSpec(p *Plan, size Size, runTimes map[int]time.Duration) (gang.Spec, error) {
 	params := maps.Clone(m.Params)
 	if params == nil {
 		params = make(map[string]json.RawMessage)
@@ -162,11 +164,11 @@ func (m *Model) gang(p *Plan, size Size, expected map[int]time.Duration) (gang.S
 		return gang.Spec{}, fmt.Errorf("model %s: encode its params: %w", m.Name, err)
 	}
 	spec := m.gangOfSize(p.Tier, p.GPUs)
-	spec.Estimate = expected[p.GPUs]
+	spec.Estimate = runTimes[p.GPUs]
 	spec.Params = encoded
-	for _, gpus := range slices.Sorted(maps.Keys(expected)) {
+	for _, gpus := range slices.Sorted(maps.Keys(runTimes)) {
 		if gpus <= p.GPUs {
-			spec.Elastic = append(spec.Elastic, gang.Size{GPUs: gpus, Run: expected[gpus]})
+			spec.Elastic = append(spec.Elastic, gang.Size{GPUs: gpus, Run: runTimes[gpus]})
 		}
 	}
 	return spec, nil
@@ -196,7 +198,7 @@ func (r *Record) Spec() (gang.Spec, error) {
 		spec.Inputs = map[string]gang.Artifact{"image": *r.Request.Image}
 	}
 	for name, image := range r.Request.Images {
-		put(&spec.Inputs, r.Plan.param(name), image)
+		setEntry(&spec.Inputs, r.Plan.param(name), image)
 	}
 	encoded, err := json.Marshal(params)
 	if err != nil {

@@ -11,10 +11,10 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// models is a catalog with Wan's published times.
-var models = &Catalog{
+// testCatalog is a catalog with Wan's published times.
+var testCatalog = &Catalog{
 	Models: []Model{{
-		Name: "wan-2.2", Template: "wan", Weights: "wan-2.2-a14b", FramesPerSecond: 16, Steps: 40, Measured: wan, MaxPromptBytes: 4096,
+		Name: "wan-2.2", Template: "wan", Weights: "wan-2.2-a14b", FramesPerSecond: 16, Steps: 40, Measured: wanRunTimes, MaxPromptBytes: 4096,
 		Sizes: []Size{{1280, 720}, {832, 480}}, Seconds: []int{5, 10}, Params: map[string]json.RawMessage{"guidance": json.RawMessage("4.5")},
 		Tiers: []Tier{
 			{Name: "production", Within: 5 * time.Minute, Price: 500},
@@ -27,7 +27,7 @@ var models = &Catalog{
 }
 
 func TestPlan_ChoosesGPUsPriceAndDeadline(t *testing.T) {
-	if err := models.Check(); err != nil {
+	if err := testCatalog.Check(); err != nil {
 		t.Fatal(err)
 	}
 	for _, test := range []struct {
@@ -46,7 +46,7 @@ func TestPlan_ChoosesGPUsPriceAndDeadline(t *testing.T) {
 		{Request{Tier: "batch", Size: "832x480"}, 1, 326900, "0.081725", 0},
 	} {
 		test.request.Prompt = "a sea"
-		p, err := models.Plan(&test.request)
+		p, err := testCatalog.Plan(&test.request)
 		if err != nil {
 			t.Errorf("%+v: %v", test.request, err)
 			continue
@@ -55,13 +55,13 @@ func TestPlan_ChoosesGPUsPriceAndDeadline(t *testing.T) {
 			t.Errorf("%+v: %d GPUs for %d ms, %s, within %d s; want %+v", test.request, p.GPUs, p.RunMillis, p.Cost, p.DeadlineSeconds, test)
 		}
 		sizes := map[int]string{1: "[1]", 4: "[1 4]", 8: "[1 4 8]"}
-		if got := fmt.Sprint(sizesOf(p)); got != sizes[p.GPUs] {
-			t.Errorf("%+v: its gang can have %s GPUs", test.request, got)
+		if got := fmt.Sprint(elasticGPUCounts(p)); got != sizes[p.GPUs] {
+			t.Errorf("%+v: elastic sizes = %s, want the measured sizes up to the planned one", test.request, got)
 		}
 	}
 }
 
-func sizesOf(p *Plan) (out []int) {
+func elasticGPUCounts(p *Plan) (out []int) {
 	for _, size := range p.Gang.Elastic {
 		out = append(out, size.GPUs)
 	}
@@ -83,7 +83,7 @@ func TestRecord_Spec(t *testing.T) {
 	if string(spec.Params) != want {
 		t.Errorf("the params are %s, want %s", spec.Params, want)
 	}
-	if id, is := FromGangID(r.ID.GangID()); !is || id != r.ID || spec.Video != string(r.ID) || spec.Inputs["image"] != *r.Request.Image {
+	if id, ok := FromGangID(r.ID.GangID()); !ok || id != r.ID || spec.Video != string(r.ID) || spec.Inputs["image"] != *r.Request.Image {
 		t.Errorf("the gang %s of %s has the spec %+v", r.ID.GangID(), r.ID, spec)
 	}
 	if strings.Contains(string(r.Plan.Gang.Params), "sea") {
@@ -91,9 +91,9 @@ func TestRecord_Spec(t *testing.T) {
 	}
 }
 
-func TestGPUsPerNodeLimitsMembers(t *testing.T) {
-	catalog := *models
-	catalog.Models = []Model{models.Models[0]}
+func TestPlan_LimitsGPUsPerMember(t *testing.T) {
+	catalog := *testCatalog
+	catalog.Models = []Model{testCatalog.Models[0]}
 	catalog.Models[0].GPUsPerNode = 4
 	if err := catalog.Check(); err != nil {
 		t.Fatal(err)
@@ -109,7 +109,7 @@ func TestGPUsPerNodeLimitsMembers(t *testing.T) {
 	}
 	catalog.Models[0].GPUsPerNode = 3
 	if catalog.Check() == nil {
-		t.Error("a model may offer 4 GPUs in members of 3")
+		t.Error("Check accepted a size of 4 GPUs with 3 GPUs per node")
 	}
 }
 
@@ -134,15 +134,15 @@ func TestPlan_RefusesInvalidRequests(t *testing.T) {
 		{"seconds", Request{Prompt: "a", Seconds: -5}},
 		{"tier", Request{Prompt: "a", Tier: "gold"}},
 		{"deadline_seconds", Request{Prompt: "a", DeadlineSeconds: -1}},
-		{"deadline_seconds", Request{Prompt: "a", DeadlineSeconds: maxDeadline + 1}},
+		{"deadline_seconds", Request{Prompt: "a", DeadlineSeconds: maxDeadlineSeconds + 1}},
 		{"metadata", Request{Prompt: "a", Metadata: many}},
 		{"metadata", Request{Prompt: "a", Metadata: map[string]string{"": "x"}}},
 		{"metadata", Request{Prompt: "a", Metadata: map[string]string{"x": strings.Repeat("x", maxMetadataValue+1)}}},
-		{"webhook_url", Request{Prompt: "a", Webhook: strings.Repeat("x", maxURL+1)}},
+		{"webhook_url", Request{Prompt: "a", Webhook: strings.Repeat("x", maxURLBytes+1)}},
 		{"input_reference", Request{Prompt: "a", Image: &gang.Artifact{}}},
 	} {
 		var refused *gang.RefusedError
-		if _, err := models.Plan(&test.request); !errors.As(err, &refused) || refused.Field != test.field {
+		if _, err := testCatalog.Plan(&test.request); !errors.As(err, &refused) || refused.Field != test.field {
 			t.Errorf("%.100v: %v, want %s refused", test.request, err, test.field)
 		}
 	}
@@ -150,8 +150,8 @@ func TestPlan_RefusesInvalidRequests(t *testing.T) {
 
 // A prompt may contain characters that take six bytes in JSON. The size limit applies to the encoded request.
 func TestPlan_LimitsTheEncodedSize(t *testing.T) {
-	wide := *models
-	wide.Models = []Model{models.Models[0]}
+	wide := *testCatalog
+	wide.Models = []Model{testCatalog.Models[0]}
 	wide.Models[0].MaxPromptBytes = MaxPromptBytes
 	if _, err := wide.Plan(&Request{Prompt: strings.Repeat("\x01", MaxPromptBytes)}); err == nil {
 		t.Error("accepted a prompt that is too large for a gang")
@@ -187,9 +187,9 @@ func TestCatalog_RejectsInvalidModels(t *testing.T) {
 		},
 		"params": func(c *Catalog) { c.Models[0].Params = map[string]json.RawMessage{"x": json.RawMessage("{")} },
 	} {
-		c := *models
-		c.Models = []Model{models.Models[0]}
-		c.Models[0].Tiers = append([]Tier(nil), models.Models[0].Tiers...)
+		c := *testCatalog
+		c.Models = []Model{testCatalog.Models[0]}
+		c.Models[0].Tiers = append([]Tier(nil), testCatalog.Models[0].Tiers...)
 		change(&c)
 		if err := c.Check(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
@@ -197,7 +197,7 @@ func TestCatalog_RejectsInvalidModels(t *testing.T) {
 	}
 }
 
-func TestMoney(t *testing.T) {
+func TestMoney_ParsesFormatsAndMultiplies(t *testing.T) {
 	for text, want := range map[string]string{
 		"0": "0.00", "1": "1.00", "0.0125": "0.0125", "12.5": "12.50", "0.000001": "0.000001", "1000000000": "1000000000.00",
 	} {
@@ -211,10 +211,10 @@ func TestMoney(t *testing.T) {
 		}
 	}
 	if m := Money(-1_500_000).String(); m != "-1.50" {
-		t.Errorf("a negative amount is formatted as %s", m)
+		t.Errorf("a negative amount is formatted as %s, want -1.50", m)
 	}
 	if m := Money(333_333).times(3); m != 999_999 {
-		t.Errorf("three thirds are %s", m)
+		t.Errorf("0.333333 times 3 = %s, want 0.999999", m)
 	}
 	if m := MaxMoney.times(1e30); m != MaxMoney {
 		t.Errorf("the product is not capped: %s", m)
@@ -225,6 +225,6 @@ func TestRecord_SpecConvertsNegativeSeedToUnsigned(t *testing.T) {
 	r := request("a", "1", func(*Request) {})
 	r.Seed = -2
 	if spec, err := r.Spec(); err != nil || !strings.Contains(string(spec.Params), `"seed":18446744073709551614`) {
-		t.Errorf("params %s, error %v", spec.Params, err)
+		t.Errorf("params = %s, %v; want the seed as an unsigned number", spec.Params, err)
 	}
 }

@@ -31,7 +31,7 @@ type Page struct {
 	AfterSeq uint64
 	// Last is the cursor for the next page, if that is not the last element of Videos.
 	Last ID
-	// ArchiveUnavailable and Indexing say why archived videos may be missing.
+	// ArchiveUnavailable and Indexing are the two reasons why archived videos may be missing from the page.
 	ArchiveUnavailable, Indexing bool
 }
 
@@ -49,14 +49,14 @@ func (m *StateMachine) Has(id ID) bool { return m.videos[id] != nil }
 
 // List returns a page of videos. The error wraps ErrNotFound if the cursor's video is unknown.
 func (m *StateMachine) List(opts ListOptions) (Page, error) {
-	all := &m.bySeq
+	videos := &m.bySeq
 	if opts.Tenant != "" {
-		all = &m.peekTenant(opts.Tenant).videos
+		videos = &m.peekTenant(opts.Tenant).videos
 	}
-	walk := all.Descend
+	walk := videos.Descend
 	from := uint64(math.MaxUint64)
 	if opts.Oldest {
-		walk = all.Ascend
+		walk = videos.Ascend
 		from = 0
 	}
 	if opts.After != "" {
@@ -127,25 +127,25 @@ func (m *StateMachine) Webhooks(name string) ([]Endpoint, []Delivery) {
 	var deliveries []Delivery
 	for _, t := range tenants {
 		for _, e := range t.endpoints {
-			shown := e.rec
-			shown.Secrets = nil
-			endpoints = append(endpoints, shown)
+			withoutSecrets := e.rec
+			withoutSecrets.Secrets = nil
+			endpoints = append(endpoints, withoutSecrets)
 		}
 		listed := 0 // a tenant can have very many deliveries
 		t.deliveries.Reverse(func(_ uint64, d *delivery) bool {
 			deliveries = append(deliveries, d.rec)
 			deliveries[len(deliveries)-1].URL = d.endpoint.rec.URL
 			listed++
-			return listed < maxListed
+			return listed < maxListedDeliveries
 		})
 	}
 	slices.SortFunc(endpoints, func(a, b Endpoint) int { return cmp.Compare(a.ID, b.ID) })
 	slices.SortFunc(deliveries, func(a, b Delivery) int { return cmp.Compare(b.Seq, a.Seq) })
-	return endpoints, deliveries[:min(len(deliveries), maxListed)]
+	return endpoints, deliveries[:min(len(deliveries), maxListedDeliveries)]
 }
 
-// maxListed limits the number of deliveries in one response.
-const maxListed = 1000
+// maxListedDeliveries limits the number of deliveries in one response.
+const maxListedDeliveries = 1000
 
 // Endpoint returns an endpoint including its secrets, so that the caller can update it.
 func (m *StateMachine) Endpoint(id string) (Endpoint, error) {

@@ -33,10 +33,10 @@ func TestList_Paginates(t *testing.T) {
 			ids = append(ids, v.ID)
 		}
 		if err != nil || !slices.Equal(ids, test.ids) || page.More != test.more {
-			t.Errorf("%+v: %v, more: %t, %v", test.want, ids, page.More, err)
+			t.Errorf("List(%+v) returned the wrong page: %v, more = %t, error %v", test.want, ids, page.More, err)
 		}
 	}
 	if _, err := w.machine.List(ListOptions{Tenant: "b", After: all[0]}); !errors.Is(err, ErrNotFound) {
-		t.Errorf("after another tenant's: %v", err)
+		t.Errorf("List after another tenant's video = %v, want ErrNotFound", err)
 	}
 }

@@ -22,8 +22,8 @@ func (m *StateMachine) reconfigure(in Reconfigure) {
 	}
 }
 
-// adoptLimits takes the limits of a fresh tenant. Recent requests count against the new
-// rate, so that a reload does not refill the bucket.
+// adoptLimits copies the limits of fresh, a blank tenant with the new configuration. Recent requests count against
+// the new rate limit, so that a reload does not refill the token bucket.
 func (t *tenant) adoptLimits(fresh *tenant, now time.Time) {
 	if fresh.limits.PerMinute != t.limits.PerMinute {
 		if t.bucket != nil && fresh.bucket != nil {

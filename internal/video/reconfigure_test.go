@@ -10,7 +10,7 @@ func (w *world) setLimits(l Limits) {
 	w.step(Reconfigure{w.cfg})
 }
 
-func TestReconfigureAdmitsQueuedVideos(t *testing.T) {
+func TestReconfigure_AdmitsQueuedVideos(t *testing.T) {
 	w := newWorld(t)
 	w.setLimits(Limits{Active: 1})
 	w.mustCreate(request("a", "1", nil))
@@ -20,7 +20,7 @@ func TestReconfigureAdmitsQueuedVideos(t *testing.T) {
 	w.requireState(second, Moderating)
 }
 
-func TestReconfigureDoesNotRefillTheRateLimit(t *testing.T) {
+func TestReconfigure_DoesNotRefillTheRateLimit(t *testing.T) {
 	w := newWorld(t)
 	w.setLimits(Limits{PerMinute: 1})
 	w.mustCreate(request("a", "1", nil))
@@ -28,8 +28,8 @@ func TestReconfigureDoesNotRefillTheRateLimit(t *testing.T) {
 	w.mustCreate(request("a", "2", nil))
 	for _, perMinute := range []int{2, 1} {
 		w.setLimits(Limits{PerMinute: perMinute})
-		if a, _ := w.create(request("a", "3", nil)); !errors.As(a.Err, new(*LimitError)) {
-			t.Errorf("per_minute = %d: the third request gets %v", perMinute, a.Err)
+		if resp, _ := w.create(request("a", "3", nil)); !errors.As(resp.Err, new(*LimitError)) {
+			t.Errorf("per_minute = %d: the third request = %v, want a LimitError", perMinute, resp.Err)
 		}
 	}
 	w.setLimits(Limits{})

@@ -24,11 +24,11 @@ type Failure struct {
 	Message string `json:"message"`
 }
 
-// maxMessage limits the length in bytes of a failure message in a record or event.
-const maxMessage = 500
+// maxMessageBytes limits the length in bytes of a failure message in a record or event.
+const maxMessageBytes = 500
 
 func truncateMessage(message string) string {
-	return strings.ToValidUTF8(message[:min(len(message), maxMessage)], "")
+	return strings.ToValidUTF8(message[:min(len(message), maxMessageBytes)], "")
 }
 
 // The failure codes. Only the moderation codes say anything about the request's content.
@@ -114,7 +114,8 @@ type Record struct {
 	Files     *Files    `json:"files,omitempty"`
 	// WebhookSecret signs the events sent to Request.Webhook.
 	WebhookSecret string `json:"webhook_secret,omitempty"`
-	// NoReplay is set if an identical request may have been refused. Retries then need the idempotency key to find it.
+	// NoReplay is set if an identical request may have been refused. A retry without an idempotency key could then
+	// belong to that other request, so only a retry with the key finds this video.
 	NoReplay bool `json:"no_replay,omitempty"`
 	// Submitted is set if a gang may have been submitted, and so may have stored files.
 	Submitted bool `json:"submitted,omitempty"`
@@ -132,7 +133,7 @@ func (r *Record) Expiry() int64 {
 	return r.Accepted + int64(r.Plan.DeadlineSeconds)*1000
 }
 
-// SeedString is the seed in decimal, with the sign that the request gave it.
+// SeedString returns the seed in decimal, signed or unsigned as it was in the request.
 func (r *Record) SeedString() string {
 	if r.Request.UnsignedSeed {
 		return strconv.FormatUint(uint64(r.Seed), 10)

@@ -34,7 +34,7 @@ func TestDecode_RejectsInvalidVideos(t *testing.T) {
 		}
 	}
 	if _, err := Decode(Key(r.ID), bytes.Replace(good, []byte(`"v":1`), []byte(`"v":99`), 1)); !errors.Is(err, gang.ErrNewerSchema) {
-		t.Errorf("a record with a newer schema: %v", err)
+		t.Errorf("a record with a newer schema: %v, want ErrNewerSchema", err)
 	}
 }
 
@@ -66,10 +66,10 @@ func TestDecode_ValidatesUsageEndpointsAndDeliveries(t *testing.T) {
 	}
 }
 
-func TestIDs(t *testing.T) {
+func TestID_IsDeterministicAndParses(t *testing.T) {
 	id := NewID(secret, "a", "1")
 	if got, err := ParseID(string(id)); err != nil || got != id {
-		t.Errorf("%s is %s, %v", id, got, err)
+		t.Errorf("ParseID(%s) = %s, %v; want the same ID", id, got, err)
 	}
 	if id != NewID(secret, "a", "1") || id == NewID(secret, "a1", "") || id == NewID(gang.SealKey("another"), "a", "1") {
 		t.Error("an ID must be determined by the secret, the tenant and the key")
@@ -82,7 +82,7 @@ func TestIDs(t *testing.T) {
 	if _, err := gang.ParseID(string(id.GangID())); err != nil {
 		t.Error(err)
 	}
-	if got, is := FromGangID("sea-k3v9qd2m"); is {
+	if got, ok := FromGangID("sea-k3v9qd2m"); ok {
 		t.Errorf("an ordinary gang maps to the video %s", got)
 	}
 }

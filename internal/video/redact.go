@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// redacted drops the message, in which a runner may have quoted the prompt.
+// redacted returns a copy of the failure without its message, in which a runner may have quoted the prompt.
 func (f *Failure) redacted() *Failure {
 	if f == nil {
 		return nil

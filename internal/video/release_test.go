@@ -8,10 +8,10 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// The expected values come from running this test on release 2957c51d.
-func TestPlan_MatchesTheRelease(t *testing.T) {
-	catalog := *models
-	catalog.Models = []Model{models.Models[0]}
+// The expected values come from running this test on the release at commit 2957c51d.
+func TestPlan_MatchesEarlierRelease(t *testing.T) {
+	catalog := *testCatalog
+	catalog.Models = []Model{testCatalog.Models[0]}
 	catalog.Models[0].TakesImage = true
 	for want, request := range map[string]Request{
 		"sum f1987a5f0d11d8d731e6eb9c, cost 0.5774, gang 537ec999eebe":   {Prompt: "a sea"},

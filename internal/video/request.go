@@ -19,7 +19,7 @@ const (
 	maxMetadata      = 16
 	maxMetadataKey   = 64
 	maxMetadataValue = 512
-	maxURL           = 2048
+	maxURLBytes      = 2048
 )
 
 // Request holds the parameters that a user sent for a video. It does not change once it is accepted.
@@ -50,7 +50,8 @@ type Request struct {
 	FPS         int    `json:"fps,omitempty"`
 	// UnsignedSeed is set if the seed was at least 2^63, so that Seed holds it minus 2^64.
 	UnsignedSeed bool `json:"unsigned_seed,omitempty"`
-	// Texts and Images are the model's inputs that are moderated, and Inputs the others, all by name.
+	// Inputs, Texts and Images hold the values of the model's inputs, keyed by name. Texts and Images are moderated.
+	// Inputs holds the scalar values, which are not.
 	Inputs map[string]json.RawMessage `json:"inputs,omitempty"`
 	Texts  map[string]string          `json:"texts,omitempty"`
 	Images map[string]gang.Artifact   `json:"images,omitempty"`
@@ -58,8 +59,8 @@ type Request struct {
 	ImageSize Size `json:"-"`
 }
 
-// maxDeadline is 31 days, in seconds.
-const maxDeadline = 31 * 24 * 3600
+// maxDeadlineSeconds is 31 days, in seconds.
+const maxDeadlineSeconds = 31 * 24 * 3600
 
 // Sum returns a digest of the request and its tenant. Retries of a request have the same digest.
 func (r *Request) Sum(tenant string) string {
@@ -82,12 +83,12 @@ func (r *Request) check() error {
 	switch {
 	case !strings.ContainsFunc(r.Prompt, isVisible):
 		return refuse("prompt", "must not be empty")
-	case r.DeadlineSeconds < 0 || r.DeadlineSeconds > maxDeadline:
-		return refuse("deadline_seconds", "%d is not between 1 and %d", r.DeadlineSeconds, maxDeadline)
+	case r.DeadlineSeconds < 0 || r.DeadlineSeconds > maxDeadlineSeconds:
+		return refuse("deadline_seconds", "%d is not between 1 and %d", r.DeadlineSeconds, maxDeadlineSeconds)
 	case len(r.Metadata) > maxMetadata:
 		return refuse("metadata", "%d entries exceed the limit of %d", len(r.Metadata), maxMetadata)
-	case len(r.Webhook) > maxURL:
-		return refuse("webhook_url", "exceeds %d bytes", maxURL)
+	case len(r.Webhook) > maxURLBytes:
+		return refuse("webhook_url", "exceeds %d bytes", maxURLBytes)
 	}
 	for key, value := range r.Metadata {
 		if key == "" || len(key) > maxMetadataKey || len(value) > maxMetadataValue {

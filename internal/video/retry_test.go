@@ -16,8 +16,8 @@ func TestRetry_IdenticalRefusedRequestsGetDistinctVideos(t *testing.T) {
 		for round, pending := 0, 5; pending > 0 && round < 5; round++ {
 			for i := range pending {
 				r := request("a", fmt.Sprint(round, i), func(r *Request) { r.Prompt = "the same sea" })
-				if a, _ := w.call(func(reply int) Input { return Create{Record: r, Retry: round > 0, Keyless: true, ReplyID: reply} }); a.Err == nil {
-					videos[a.Video.ID] = true
+				if resp, _ := w.call(func(reply int) Input { return Create{Record: r, Retry: round > 0, Keyless: true, ReplyID: reply} }); resp.Err == nil {
+					videos[resp.Video.ID] = true
 					pending--
 				}
 			}
@@ -28,23 +28,23 @@ func TestRetry_IdenticalRefusedRequestsGetDistinctVideos(t *testing.T) {
 			}
 		}
 		if len(videos) != 5 {
-			t.Errorf("failover %t: %d distinct videos", failover, len(videos))
+			t.Errorf("failover %t: %d distinct videos, want 5", failover, len(videos))
 		}
 	}
 }
 
-func TestRefusalsAreBoundedAndExpire(t *testing.T) {
+func TestRefusals_AreBoundedAndExpire(t *testing.T) {
 	var r refusals
 	now := noon.UnixMilli()
 	r.add("first", now)
-	if r.recent("other", now) {
+	if r.hasRecent("other", now) {
 		t.Error("a refusal counts for another request")
 	}
 	for i := range 3 * maxRefusals {
 		r.add(fmt.Sprint(i), now)
 	}
-	if len(r.bySum) > maxRefusals || !r.recent("first", now) || r.recent("first", now+retryWindow.Milliseconds()) {
-		t.Errorf("%d entries, overflow at %d", len(r.bySum), r.overflow)
+	if len(r.bySum) > maxRefusals || !r.hasRecent("first", now) || r.hasRecent("first", now+retryWindow.Milliseconds()) {
+		t.Errorf("%d entries, overflow at %d; want at most maxRefusals, and the first refusal to count until retryWindow has passed", len(r.bySum), r.overflowAt)
 	}
 }
 
@@ -53,8 +53,8 @@ func TestRetry_RequestsRefusedByAnotherAgentGetDistinctVideos(t *testing.T) {
 	w.restart()
 	for i := range 3 {
 		r := request("a", fmt.Sprint(i), func(r *Request) { r.Prompt = "the same sea" })
-		if a, _ := w.call(func(reply int) Input { return Create{Record: r, Retry: true, Keyless: true, ReplyID: reply} }); a.Err != nil || a.Replayed {
-			t.Errorf("take %d: replayed %t, error %v", i, a.Replayed, a.Err)
+		if resp, _ := w.call(func(reply int) Input { return Create{Record: r, Retry: true, Keyless: true, ReplyID: reply} }); resp.Err != nil || resp.Replayed {
+			t.Errorf("request %d: replayed = %t, error %v; want a new video", i, resp.Replayed, resp.Err)
 		}
 	}
 }
@@ -63,25 +63,25 @@ func TestRetry_WithIdempotencyKey(t *testing.T) {
 	w := newWorld(t)
 	first := request("a", "1", nil)
 	id := w.mustCreate(first)
-	again := func(r Record, wantErr error) {
+	checkRetry := func(r Record, wantErr error) {
 		t.Helper()
-		if a, _ := w.create(r); !errors.Is(a.Err, wantErr) || wantErr == nil && (a.Video.ID != id || !a.Replayed) {
-			t.Errorf("%v, replayed: %t, %v", a.Video.ID, a.Replayed, a.Err)
+		if resp, _ := w.create(r); !errors.Is(resp.Err, wantErr) || wantErr == nil && (resp.Video.ID != id || !resp.Replayed) {
+			t.Errorf("the retry returned video %v, replayed = %t, error %v; want the original video or the expected error", resp.Video.ID, resp.Replayed, resp.Err)
 		}
 	}
 	other := request("a", "1", func(r *Request) { r.Prompt = "a sea, at night" })
-	again(first, nil)
-	again(other, ErrKeyTaken)
+	checkRetry(first, nil)
+	checkRetry(other, ErrKeyTaken)
 	w.restart()
-	again(first, nil)
+	checkRetry(first, nil)
 	w.settle()
-	again(first, nil)
-	again(other, ErrKeyTaken)
+	checkRetry(first, nil)
+	checkRetry(other, ErrKeyTaken)
 	w.delete(id)
-	again(first, ErrKeyTaken)
+	checkRetry(first, ErrKeyTaken)
 	w.settle()
 	w.tick(deletedKeyTTL - time.Minute)
-	again(first, ErrKeyTaken)
+	checkRetry(first, ErrKeyTaken)
 	w.tick(2 * time.Minute)
 	if w.machine.Has(id) || w.kv[Key(id)] != nil {
 		t.Error("the deleted video's record is never removed")
@@ -94,21 +94,21 @@ func TestRetry_WithIdempotencyKey(t *testing.T) {
 // SDKs retry a request that got no response, and send no idempotency key.
 func TestRetry_WithoutKeyCreatesOneVideo(t *testing.T) {
 	w := newWorld(t)
-	createKeyless := func(key string, again bool) Response {
+	createKeyless := func(key string, isRetry bool) Response {
 		r := request("a", key, func(r *Request) { r.Prompt = "the same sea" })
-		a, _ := w.call(func(reply int) Input { return Create{Record: r, Retry: again, ReplyID: reply} })
-		return a
+		resp, _ := w.call(func(reply int) Input { return Create{Record: r, Retry: isRetry, ReplyID: reply} })
+		return resp
 	}
 	first := createKeyless("x", false)
-	if a := createKeyless("y", true); a.Video.ID != first.Video.ID || !a.Replayed {
-		t.Errorf("a retry created %s in addition to %s", a.Video.ID, first.Video.ID)
+	if resp := createKeyless("y", true); resp.Video.ID != first.Video.ID || !resp.Replayed {
+		t.Errorf("a retry created %s in addition to %s", resp.Video.ID, first.Video.ID)
 	}
 	second := createKeyless("z", false)
 	if second.Replayed || second.Video.ID == first.Video.ID {
 		t.Error("two identical first attempts got the same video")
 	}
 	w.tick(retryWindow)
-	if a := createKeyless("late", true); a.Replayed {
+	if resp := createKeyless("late", true); resp.Replayed {
 		t.Error("a retry matched a request outside the retry window")
 	}
 }

@@ -77,49 +77,51 @@ func (t RunTimeTable) Estimate(s Size, seconds float64) map[int]time.Duration {
 		}
 	}
 	out := make(map[int]time.Duration)
-	for gpus, known := range points {
-		out[gpus] = runTime(math.Exp(interpolate(known, math.Log(work(s, seconds)))) * float64(time.Second))
+	for gpus, measured := range points {
+		out[gpus] = validRunTime(math.Exp(interpolate(measured, math.Log(work(s, seconds)))) * float64(time.Second))
 	}
 	return out
 }
 
-// runTime rounds nanoseconds to a valid estimate.
-func runTime(nanos float64) time.Duration {
+// validRunTime converts nanoseconds to a duration in whole milliseconds, between 1 ms and gang.MaxDuration.
+func validRunTime(nanos float64) time.Duration {
 	return max(time.Millisecond, time.Duration(min(nanos, float64(gang.MaxDuration))).Round(time.Millisecond))
 }
 
-// scaled multiplies run times by a factor, in place.
-func scaled(expected map[int]time.Duration, factor float64) map[int]time.Duration {
-	for gpus, took := range expected {
-		expected[gpus] = runTime(float64(took) * factor)
+// scaleRunTimes multiplies run times by a factor, in place, and returns the same map.
+func scaleRunTimes(runTimes map[int]time.Duration, factor float64) map[int]time.Duration {
+	for gpus, took := range runTimes {
+		runTimes[gpus] = validRunTime(float64(took) * factor)
 	}
-	return expected
+	return runTimes
 }
 
 // point holds the logarithms of work and run time, so that a straight line between two points is a power law.
-type point struct{ work, took float64 }
+type point struct{ logWork, logTime float64 }
 
 // interpolate evaluates, at work, the line through the two points that surround it, or else the two nearest points.
-func interpolate(known []point, work float64) float64 {
-	slices.SortFunc(known, func(a, b point) int { return cmp.Or(cmp.Compare(a.work, b.work), cmp.Compare(a.took, b.took)) })
-	known = slices.CompactFunc(known, func(a, b point) bool { return a.work == b.work })
-	if len(known) == 1 {
-		return known[0].took + work - known[0].work // twice the work, twice the time
+func interpolate(points []point, logWork float64) float64 {
+	slices.SortFunc(points, func(a, b point) int {
+		return cmp.Or(cmp.Compare(a.logWork, b.logWork), cmp.Compare(a.logTime, b.logTime))
+	})
+	points = slices.CompactFunc(points, func(a, b point) bool { return a.logWork == b.logWork })
+	if len(points) == 1 {
+		return points[0].logTime + logWork - points[0].logWork // assume that the time is proportional to the work
 	}
-	at, _ := slices.BinarySearchFunc(known, work, func(p point, work float64) int { return cmp.Compare(p.work, work) })
-	a := known[max(0, min(at, len(known)-1)-1)]
-	b := known[max(1, min(at, len(known)-1))]
-	return a.took + (work-a.work)*(b.took-a.took)/(b.work-a.work)
+	at, _ := slices.BinarySearchFunc(points, logWork, func(p point, logWork float64) int { return cmp.Compare(p.logWork, logWork) })
+	a := points[max(0, min(at, len(points)-1)-1)]
+	b := points[max(1, min(at, len(points)-1))]
+	return a.logTime + (logWork-a.logWork)*(b.logTime-a.logTime)/(b.logWork-a.logWork)
 }
 
 // fewestGPUs returns the smallest GPU count that meets the target run time. If none does, it returns the fastest count.
-func fewestGPUs(expected map[int]time.Duration, target time.Duration) int {
+func fewestGPUs(runTimes map[int]time.Duration, target time.Duration) int {
 	best := 0
-	for _, gpus := range slices.Sorted(maps.Keys(expected)) {
-		if expected[gpus] <= target {
+	for _, gpus := range slices.Sorted(maps.Keys(runTimes)) {
+		if runTimes[gpus] <= target {
 			return gpus
 		}
-		if best == 0 || expected[gpus] < expected[best] {
+		if best == 0 || runTimes[gpus] < runTimes[best] {
 			best = gpus
 		}
 	}

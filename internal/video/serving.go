@@ -9,9 +9,9 @@ const AnyOrigin = "*"
 type Serving struct {
 	// Origins are the web origins that CORS allows. If empty, CORS is disabled.
 	Origins []string
-	// PublicURL is the base of absolute URLs, without a trailing slash. If empty, each request decides it.
+	// PublicURL is the base of absolute URLs, without a trailing slash. If empty, the base is derived from each request.
 	PublicURL string
-	// PresignFor is the lifetime of URLs that lead to the blob store. If 0, URLs lead to an agent.
+	// PresignFor is the lifetime of presigned URLs, which point to the blob store. If 0, URLs point to an agent.
 	PresignFor time.Duration
 }
 

@@ -28,7 +28,7 @@ func TestState_Transitions(t *testing.T) {
 	}
 	for from, ends := range legal {
 		if from.Terminal() != (ends == "") {
-			t.Errorf("%s is terminal: %t", from, from.Terminal())
+			t.Errorf("%s.Terminal() = %t, want the opposite", from, from.Terminal())
 		}
 		for to := range legal {
 			got, err := from.Next(to)

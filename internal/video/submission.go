@@ -36,7 +36,7 @@ func (u Upload) artifact() gang.Artifact {
 	return gang.Artifact{SHA256: hex.EncodeToString(sum[:]), Bytes: int64(len(u.Content)), ContentType: u.ContentType}
 }
 
-// WithImages returns the request with the digests of the uploaded images, which have no keys yet.
+// WithImages returns the request with the digests of the uploaded images. The images have no blob store keys yet.
 func (s *Submission) WithImages() Request {
 	r := s.Request
 	if len(s.Image) > 0 {
@@ -44,7 +44,7 @@ func (s *Submission) WithImages() Request {
 	}
 	r.Images = nil
 	for name, upload := range s.Images {
-		put(&r.Images, name, upload.artifact())
+		setEntry(&r.Images, name, upload.artifact())
 	}
 	return r
 }

@@ -70,11 +70,11 @@ type tenant struct {
 	name   string
 	limits Limits
 	bucket *rate.Limiter // nil if there is no rate limit
-	// videos holds the tenant's videos that are in Consul, by Seq, and waiting holds the queued ones. live counts the
-	// unfinished videos, and active counts those of them that are not queued.
-	videos, waiting btree.Map[uint64, *entry]
-	live, active    int
-	// gangless and submitted divide the live videos by whether the scheduler has their gang.
+	// videos holds the tenant's videos that are in Consul, keyed by Seq, and waiting holds the queued ones. live
+	// counts the unfinished videos. active counts the unfinished videos that are not queued.
+	videos, queued         btree.Map[uint64, *entry]
+	liveCount, activeCount int
+	// gangless holds the unfinished videos whose gang has not been submitted yet, and submitted holds the others.
 	gangless, submitted btree.Map[uint64, *entry]
 	// reservedCost is the price of the unfinished videos, and reservedMillis is the GPU time that they are still
 	// expected to use.
@@ -85,7 +85,7 @@ type tenant struct {
 	endpoints           []*endpoint
 	perRequestEndpoints int
 	perRequestQueue     sendQueue
-	// deliveries holds the deliveries of all of the tenant's endpoints, by Seq.
+	// deliveries holds the deliveries of all of the tenant's endpoints, keyed by Seq.
 	deliveries btree.Map[uint64, *delivery]
 }
 
@@ -132,11 +132,11 @@ const (
 
 // prune removes old usage records, old deliveries, and tenants that have no state left.
 func (m *StateMachine) prune() {
-	first := DayOf(m.now.Add(-usageRetention))
+	oldestKeptDay := DayOf(m.now.Add(-usageRetention))
 	for _, name := range slices.Sorted(maps.Keys(m.tenants)) {
 		t := m.tenants[name]
 		for _, day := range slices.Sorted(maps.Keys(t.days)) {
-			if day < first {
+			if day < oldestKeptDay {
 				t.days[day].removed = true
 				m.markDirtyInBulk(t.days[day])
 				delete(t.days, day)
@@ -168,16 +168,16 @@ func (t *tenant) admit(plan *Plan, now time.Time) error {
 	if u := t.days[DayOf(now)]; u != nil {
 		today = u.Usage
 	}
-	tomorrow := now.UTC().Truncate(24 * time.Hour).Add(24 * time.Hour).Sub(now)
+	untilTomorrow := now.UTC().Truncate(24 * time.Hour).Add(24 * time.Hour).Sub(now)
 	spent := today.Cost + t.reservedCost
-	gpus := float64(today.GPUMillis+t.reservedMillis) / 1000
+	gpuSeconds := float64(today.GPUMillis+t.reservedMillis) / 1000
 	switch {
-	case t.limits.Live > 0 && t.live >= t.limits.Live:
-		return &LimitError{Reason: fmt.Sprintf("reached the limit of %d unfinished videos for tenant %s", t.live, t.name), RetryAfter: 5 * time.Second}
+	case t.limits.Live > 0 && t.liveCount >= t.limits.Live:
+		return &LimitError{Reason: fmt.Sprintf("reached the limit of %d unfinished videos for tenant %s", t.liveCount, t.name), RetryAfter: 5 * time.Second}
 	case t.limits.Spend > 0 && spent+plan.Cost > t.limits.Spend:
-		return &LimitError{Quota: true, RetryAfter: tomorrow, Reason: fmt.Sprintf("the video costs %s; the daily budget is %s for tenant %s, of which %s is spent or reserved", plan.Cost, t.limits.Spend, t.name, spent)}
-	case t.limits.GPUSeconds > 0 && gpus+plan.GPUSeconds() > float64(t.limits.GPUSeconds):
-		return &LimitError{Quota: true, RetryAfter: tomorrow, Reason: fmt.Sprintf("the video needs %.0f GPU-seconds; the daily quota is %d for tenant %s, of which %.0f are used or reserved", plan.GPUSeconds(), t.limits.GPUSeconds, t.name, gpus)}
+		return &LimitError{Quota: true, RetryAfter: untilTomorrow, Reason: fmt.Sprintf("the video costs %s; the daily budget is %s for tenant %s, of which %s is spent or reserved", plan.Cost, t.limits.Spend, t.name, spent)}
+	case t.limits.GPUSeconds > 0 && gpuSeconds+plan.GPUSeconds() > float64(t.limits.GPUSeconds):
+		return &LimitError{Quota: true, RetryAfter: untilTomorrow, Reason: fmt.Sprintf("the video needs %.0f GPU-seconds; the daily quota is %d for tenant %s, of which %.0f are used or reserved", plan.GPUSeconds(), t.limits.GPUSeconds, t.name, gpuSeconds)}
 	case t.bucket != nil && !t.bucket.AllowN(now, 1):
 		return &LimitError{Reason: fmt.Sprintf("tenant %s has reached its rate limit of %d videos per minute", t.name, t.limits.PerMinute), RetryAfter: time.Duration(float64(time.Minute) / float64(t.limits.PerMinute))}
 	}
@@ -196,9 +196,9 @@ func (t *tenant) allowance(now time.Time) Allowance {
 	if t.bucket == nil {
 		return Allowance{}
 	}
-	left := max(0, t.bucket.TokensAt(now))
+	tokens := max(0, t.bucket.TokensAt(now))
 	return Allowance{
-		Limit: t.limits.PerMinute, Left: int(left),
-		Reset: time.Duration(math.Ceil((float64(t.limits.PerMinute)-left)/float64(t.bucket.Limit()))) * time.Second,
+		Limit: t.limits.PerMinute, Left: int(tokens),
+		Reset: time.Duration(math.Ceil((float64(t.limits.PerMinute)-tokens)/float64(t.bucket.Limit()))) * time.Second,
 	}
 }

@@ -26,11 +26,11 @@ func TestLimits_RefuseRequestsUntilFreed(t *testing.T) {
 		id := w.mustCreate(request("a", "1", nil))
 		w.mustCreate(request("a", "2", nil))
 		var limit *LimitError
-		if a, _ := w.create(request("a", "3", nil)); !errors.As(a.Err, &limit) || limit.Quota != test.quota || limit.RetryAfter <= 0 {
-			t.Errorf("%+v: the third: %v", test.limits, a.Err)
+		if resp, _ := w.create(request("a", "3", nil)); !errors.As(resp.Err, &limit) || limit.Quota != test.quota || limit.RetryAfter <= 0 {
+			t.Errorf("%+v: the third request = %v, want a LimitError with RetryAfter", test.limits, resp.Err)
 		}
-		if a, _ := w.create(request("a", "1", nil)); a.Err != nil || a.Allowance.Limit != test.limits.PerMinute || a.Allowance.Left != 0 {
-			t.Errorf("%+v: the first again: %v, %+v is left", test.limits, a.Err, a.Allowance)
+		if resp, _ := w.create(request("a", "1", nil)); resp.Err != nil || resp.Allowance.Limit != test.limits.PerMinute || resp.Allowance.Left != 0 {
+			t.Errorf("%+v: a replay of the first request = %v with allowance %+v, want success and none left", test.limits, resp.Err, resp.Allowance)
 		}
 		w.mustCreate(request("b", "3", nil))
 		test.frees(w, id)
@@ -51,7 +51,7 @@ func TestLimits_ActiveLimitQueuesVideosInOrder(t *testing.T) {
 	for _, i := range []int{0, 2, 3} {
 		w.tick(0)
 		for _, id := range all[i+1:] {
-			if w.last[id].State != Cancelled {
+			if w.lastWritten[id].State != Cancelled {
 				w.requireState(id, Queued)
 			}
 		}

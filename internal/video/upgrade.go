@@ -11,10 +11,10 @@ func (r *Record) Upgrade() {
 	}
 }
 
-// FramesClassified reports whether a classifier saw the video.
+// FramesClassified reports whether a classifier saw the video's frames.
 //
-// Releases up to 0.3 stored only its scores. Upgrade cannot convert such a verdict, because the
-// number of frames is unknown.
+// Releases up to 0.3 stored only the classifier's scores. Upgrade cannot convert such a verdict, because the number
+// of frames is unknown.
 func (r *Record) FramesClassified() bool {
 	return slices.ContainsFunc(r.Verdicts, func(v Verdict) bool {
 		onlyScores := v.SHA256 == "" && len(v.Scores) > 0

@@ -33,7 +33,7 @@ func warningsOf(g *ganginfo.Status) []Warning {
 type ValidationStatus struct {
 	// Phases counts the videos in each phase.
 	Phases map[string]int
-	// Unplayable maps a model to the codec of its latest video, if browsers cannot play that.
+	// Unplayable maps a model to the codec of its latest video, if browsers cannot play that codec.
 	Unplayable map[string]string
 	Outage     Outage
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Cause says why a video waits. Its text is for customers, so it is fixed: the scheduler's own reasons
-// name gangs, nodes and domains.
+// Cause is the reason why a video waits. Customers see it, so it is one of a few fixed texts. The scheduler's own
+// reasons would reveal gangs, nodes and domains.
 type Cause string
 
 // The reasons why a video waits.
@@ -52,9 +52,9 @@ type Wait struct {
 	Start, End int64
 	// Validation is the expected validation time after End. Once the video is rendered, End includes it instead.
 	Validation time.Duration
-	// GPUs is the size of its gang, or 0 if it has none.
+	// GPUs is the size of the video's gang, or 0 if it has none.
 	GPUs int
-	// AtRisk is set if it is not expected to finish before its deadline.
+	// AtRisk is set if the video is not expected to finish before its deadline.
 	AtRisk bool
 }
 
@@ -66,7 +66,7 @@ func (w Wait) Ready() int64 {
 	return w.End + w.Validation.Milliseconds()
 }
 
-// At returns the wait as of now. Times that are less than a second away, or have passed, are postponed.
+// At returns the wait as of now. A start or end that has passed, or is less than a second away, moves to one second from now.
 func (w Wait) At(now time.Time) Wait {
 	soon := now.Add(time.Second).UnixMilli()
 	if w.Start != 0 && w.Start < soon {
@@ -85,30 +85,31 @@ const (
 	driftDivisor = 20
 )
 
-func drift(at int64, now time.Time) int64 {
+// uncertaintyMillis returns how far a forecast time, in Unix milliseconds, may move before the change is significant.
+func uncertaintyMillis(at int64, now time.Time) int64 {
 	return max(minDrift.Milliseconds(), (at-now.UnixMilli())/driftDivisor)
 }
 
 // Differs reports whether w differs enough from an earlier wait to notify the client.
 func (w Wait) Differs(earlier Wait, now time.Time) bool {
 	return w.Cause != earlier.Cause || w.Position != earlier.Position || w.AtRisk != earlier.AtRisk ||
-		max(w.Start-earlier.Start, earlier.Start-w.Start) > drift(w.Start, now)
+		max(w.Start-earlier.Start, earlier.Start-w.Start) > uncertaintyMillis(w.Start, now)
 }
 
-// fastest is the run time at the best GPU count that the plan's gang may have.
-func (p *Plan) fastest() time.Duration {
-	least := time.Duration(p.RunMillis) * time.Millisecond
+// fastestRunTime returns the shortest run time among the GPU counts that the plan's gang may have.
+func (p *Plan) fastestRunTime() time.Duration {
+	shortest := time.Duration(p.RunMillis) * time.Millisecond
 	for _, size := range p.Gang.Elastic {
-		least = min(least, size.Run)
+		shortest = min(shortest, size.Run)
 	}
-	return least
+	return shortest
 }
 
 // checkDeadline refuses a requested deadline that even an idle cluster would miss.
 func (m *Model) checkDeadline(r *Request, p *Plan) error {
-	least := int((p.fastest() + time.Second - 1) / time.Second)
-	if m.DeclaresInputs() && r.DeadlineSeconds > 0 && r.DeadlineSeconds < least {
-		return gang.RefuseField("deadline_seconds", "%d is shorter than the time to render this video; the minimum is %d", r.DeadlineSeconds, least)
+	minSeconds := int((p.fastestRunTime() + time.Second - 1) / time.Second)
+	if m.DeclaresInputs() && r.DeadlineSeconds > 0 && r.DeadlineSeconds < minSeconds {
+		return gang.RefuseField("deadline_seconds", "%d is shorter than the time to render this video; the minimum is %d", r.DeadlineSeconds, minSeconds)
 	}
 	return nil
 }

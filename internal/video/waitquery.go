@@ -17,8 +17,8 @@ import (
 type WaitQuery struct {
 	Request  ganginfo.ForecastQuery
 	videos   []queriedVideo
-	backlogs map[string]*backlog // by tenant
-	classes  map[queueClass]int  // index in Request.Specs
+	backlogs map[string]*backlog // keyed by tenant
+	classes  map[queueClass]int  // each class's index in Request.Specs
 }
 
 // queueClass groups the videos whose gangs the scheduler would treat alike.
@@ -33,16 +33,17 @@ type queriedVideo struct {
 	gang    gang.ID
 	state   State
 	started bool
-	// blocked is set if the classifier is unavailable.
-	blocked bool
+	// classifierDown is set if the classifier is unavailable.
+	classifierDown bool
 	// expiry and runMillis are copied from the record. fastest is the shortest possible run time.
-	expiry, runMillis   int64
-	fastest, validation time.Duration
+	expiry, runMillis              int64
+	fastestRunTime, validationTime time.Duration
 
-	// The remaining fields are set if the video has no gang. ahead counts the videos before it in the backlog.
-	backlog     *backlog
-	ahead, spec int
-	cause       Cause
+	// The remaining fields are set if the video has no gang. videosAhead counts the videos before it in the backlog,
+	// and specIndex is its index in Request.Specs.
+	backlog                *backlog
+	videosAhead, specIndex int
+	cause                  Cause
 }
 
 func newWaitQuery() *WaitQuery {
@@ -83,7 +84,7 @@ func (m *StateMachine) WaitQueryForPlan(tenant string, p *Plan, now time.Time, f
 	t := m.peekTenant(tenant)
 	r := &Record{State: Queued, Seq: math.MaxUint64, Tenant: tenant, Plan: *p, Accepted: now.UnixMilli()}
 	qv := newQueriedVideo(r, forecast)
-	if t.limits.Active > 0 && t.active >= t.limits.Active {
+	if t.limits.Active > 0 && t.activeCount >= t.limits.Active {
 		qv.cause = CauseActiveLimit
 	}
 	q.addToBacklog(&qv, t, r)
@@ -97,9 +98,9 @@ func (r *Record) HasWait() bool {
 }
 
 func newQueriedVideo(r *Record, forecast ValidationForecast) queriedVideo {
-	qv := queriedVideo{state: r.State, started: r.Started > 0, expiry: r.Expiry(), runMillis: r.Plan.RunMillis, fastest: r.Plan.fastest()}
-	qv.cause, qv.validation = forecast(r)
-	qv.blocked = qv.cause == CauseNotModerated
+	qv := queriedVideo{state: r.State, started: r.Started > 0, expiry: r.Expiry(), runMillis: r.Plan.RunMillis, fastestRunTime: r.Plan.fastestRunTime()}
+	qv.cause, qv.validationTime = forecast(r)
+	qv.classifierDown = qv.cause == CauseNotModerated
 	if r.State != Validating {
 		qv.cause = ""
 	}
@@ -121,6 +122,7 @@ func (v *entry) waitCause() Cause {
 	return CauseGPUs
 }
 
+// addToBacklog locates a video without a gang in its tenant's backlog, and adds its gang spec to the scheduler query.
 func (q *WaitQuery) addToBacklog(qv *queriedVideo, t *tenant, r *Record) {
 	if q.backlogs[t.name] == nil {
 		q.backlogs[t.name] = newBacklog(t)
@@ -135,12 +137,12 @@ func (q *WaitQuery) addToBacklog(qv *queriedVideo, t *tenant, r *Record) {
 		q.classes[c] = len(q.Request.Specs)
 		q.Request.Specs = append(q.Request.Specs, spec)
 	}
-	if qv.blocked && (r.State == Queued || r.State == Moderating) {
+	if qv.classifierDown && (r.State == Queued || r.State == Moderating) {
 		qv.cause = CauseNotModerated
 	}
 	qv.backlog = q.backlogs[t.name]
-	qv.spec = q.classes[c]
-	qv.ahead = sort.Search(t.gangless.Len(), func(i int) bool {
+	qv.specIndex = q.classes[c]
+	qv.videosAhead = sort.Search(t.gangless.Len(), func(i int) bool {
 		seq, _, _ := t.gangless.GetAt(i)
 		return seq >= r.Seq
 	})
@@ -150,23 +152,23 @@ func (q *WaitQuery) addToBacklog(qv *queriedVideo, t *tenant, r *Record) {
 func (q *WaitQuery) State(i int) State { return q.videos[i].state }
 
 // Waits returns one wait for each video. If the scheduler did not answer, pass the zero ForecastResult.
-func (q *WaitQuery) Waits(p ganginfo.ForecastResult, now time.Time) []Wait {
+func (q *WaitQuery) Waits(result ganginfo.ForecastResult, now time.Time) []Wait {
 	out := make([]Wait, len(q.videos))
 	forecasts := make(map[int]*startForecast)
 	for i, qv := range q.videos {
 		var w Wait
-		switch g, found := p.Gangs[qv.gang]; {
+		switch g, found := result.Gangs[qv.gang]; {
 		case found && !g.State.Terminal():
 			w = qv.waitFromGang(g, now)
-		case qv.backlog != nil && len(p.Specs) == 0:
-			w = Wait{Cause: qv.cause, Position: qv.ahead + 1}
+		case qv.backlog != nil && len(result.Specs) == 0:
+			w = Wait{Cause: qv.cause, Position: qv.videosAhead + 1}
 		case qv.backlog != nil:
-			if forecasts[qv.spec] == nil {
-				forecasts[qv.spec] = qv.backlog.simulate(p.Gangs, p.Specs[qv.spec], now.UnixMilli())
+			if forecasts[qv.specIndex] == nil {
+				forecasts[qv.specIndex] = qv.backlog.simulate(result.Gangs, result.Specs[qv.specIndex], now.UnixMilli())
 			}
-			w = qv.waitFromBacklog(forecasts[qv.spec])
+			w = qv.waitFromBacklog(forecasts[qv.specIndex])
 		}
-		w.Validation = qv.validation
+		w.Validation = qv.validationTime
 		if qv.state == Validating {
 			w = qv.waitForValidation(now)
 		}
@@ -180,9 +182,10 @@ func (qv *queriedVideo) waitForValidation(now time.Time) Wait {
 	if qv.cause == CauseNotModerated || qv.cause == CauseRecovering {
 		return Wait{Cause: qv.cause}
 	}
-	return Wait{Cause: qv.cause, End: now.Add(qv.validation).UnixMilli()}
+	return Wait{Cause: qv.cause, End: now.Add(qv.validationTime).UnixMilli()}
 }
 
+// waitFromGang returns the wait of a video whose gang the scheduler has.
 func (qv *queriedVideo) waitFromGang(g ganginfo.Forecast, now time.Time) Wait {
 	w := Wait{Cause: causes[g.Code], Position: g.Position, Start: g.Ready, End: g.Ends, GPUs: g.GPUs}
 	switch {
@@ -199,27 +202,31 @@ func (qv *queriedVideo) waitFromGang(g ganginfo.Forecast, now time.Time) Wait {
 	return w
 }
 
+// waitFromBacklog returns the wait of a video that has no gang yet.
 func (qv *queriedVideo) waitFromBacklog(f *startForecast) Wait {
 	w := Wait{Cause: qv.cause}
-	w.Position, w.Start = f.at(qv.ahead)
-	switch code := f.opening.Code; {
-	case len(f.opening.Ready) == 0:
+	w.Position, w.Start = f.at(qv.videosAhead)
+	switch code := f.specForecast.Code; {
+	case len(f.specForecast.Ready) == 0:
 		w.Cause = cmp.Or(causes[code], CauseNoCapacity)
 	case w.Cause == CauseNotModerated || w.Cause == CauseRecovering:
 		w.Start = 0
 	case code != "" && (w.Cause == "" || w.Cause == CauseGPUs):
 		w.Cause = cmp.Or(causes[code], CauseGPUs)
-	case w.Cause == "" && w.Position-f.opening.Position >= f.opening.Parallel:
+	case w.Cause == "" && w.Position-f.specForecast.Position >= f.specForecast.Parallel:
 		w.Cause = CauseGPUs
 	}
 	if w.Start != 0 {
-		w.End = w.Start + f.scaled(qv.runMillis)
+		w.End = w.Start + f.expectedRunMillis(qv.runMillis)
 	}
 	return w
 }
 
-// atRisk is true if the run time or an outage alone exceeds the time left, or the expected end is clearly too late.
+// atRisk reports whether the video will probably miss its deadline. That is so if its shortest run time or a
+// classifier outage alone exceeds the time left, or if its expected end is late by more than the forecast's
+// uncertainty.
 func (qv *queriedVideo) atRisk(w Wait, now time.Time) bool {
-	tooLong := !qv.started && now.Add(qv.fastest).UnixMilli() > qv.expiry || qv.blocked && now.Add(qv.validation).UnixMilli() > qv.expiry
-	return qv.expiry != 0 && (tooLong || w.At(now).Ready() > qv.expiry+drift(w.End, now))
+	runTooLong := !qv.started && now.Add(qv.fastestRunTime).UnixMilli() > qv.expiry
+	outageTooLong := qv.classifierDown && now.Add(qv.validationTime).UnixMilli() > qv.expiry
+	return qv.expiry != 0 && (runTooLong || outageTooLong || w.At(now).Ready() > qv.expiry+uncertaintyMillis(w.End, now))
 }

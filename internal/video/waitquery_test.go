@@ -36,40 +36,43 @@ func newQueueFixture(active, videos, deadline int) *queueFixture {
 	return q
 }
 
-func (q *queueFixture) submit(i int, p ganginfo.Forecast) {
+func (q *queueFixture) submit(i int, forecast ganginfo.Forecast) {
 	q.Step(noon, Reviewed{ID: q.ids[i]}, Started{ID: q.ids[i]})
-	q.gangs[q.ids[i].GangID()] = p
+	q.gangs[q.ids[i].GangID()] = forecast
 }
 
 // resolve completes a query with a scheduler response that covers exactly the gangs and specs in its Request.
-func (q *queueFixture) resolve(s *WaitQuery, o ganginfo.SpecForecast) []Wait {
-	p := ganginfo.ForecastResult{Gangs: make(map[gang.ID]ganginfo.Forecast), Specs: slices.Repeat([]ganginfo.SpecForecast{o}, len(s.Request.Specs))}
-	for _, id := range s.Request.Gangs {
+func (q *queueFixture) resolve(query *WaitQuery, specForecast ganginfo.SpecForecast) []Wait {
+	result := ganginfo.ForecastResult{Gangs: make(map[gang.ID]ganginfo.Forecast), Specs: slices.Repeat([]ganginfo.SpecForecast{specForecast}, len(query.Request.Specs))}
+	for _, id := range query.Request.Gangs {
 		if g, known := q.gangs[id]; known {
-			p.Gangs[id] = g
+			result.Gangs[id] = g
 		}
 	}
-	return s.Waits(p, noon)
+	return query.Waits(result, noon)
 }
 
-// all returns the waits of all videos, and that of one more.
-func (q *queueFixture) all(o ganginfo.SpecForecast) []Wait {
-	return append(q.resolve(q.WaitQuery(q.ids, instantValidation), o), q.resolve(q.WaitQueryForPlan("a", &q.plan, noon, instantValidation), o)...)
+// allWaits returns the waits of all videos, followed by the wait of a video that would be created next.
+func (q *queueFixture) allWaits(specForecast ganginfo.SpecForecast) []Wait {
+	return append(q.resolve(q.WaitQuery(q.ids, instantValidation), specForecast), q.resolve(q.WaitQueryForPlan("a", &q.plan, noon, instantValidation), specForecast)...)
 }
 
-func openingAt(position int, seconds ...int) ganginfo.SpecForecast {
-	o := ganginfo.SpecForecast{Code: client.WaitCapacity, Position: position, Parallel: len(seconds), Slowdown: 1}
+// specForecastAt returns a forecast in which a new gang has the given queue position, and GPUs become free at each of
+// the given seconds after noon.
+func specForecastAt(position int, seconds ...int) ganginfo.SpecForecast {
+	forecast := ganginfo.SpecForecast{Code: client.WaitCapacity, Position: position, Parallel: len(seconds), Slowdown: 1}
 	for _, s := range seconds {
-		o.Ready = append(o.Ready, afterNoon(s))
+		forecast.Ready = append(forecast.Ready, afterNoon(s))
 	}
-	return o
+	return forecast
 }
 
+// waitAt returns the wait of a 10-second video that starts the given number of seconds after noon.
 func waitAt(cause Cause, position, start int) Wait {
 	return Wait{Cause: cause, Position: position, Start: afterNoon(start), End: afterNoon(start + 10)}
 }
 
-func wantWaits(t *testing.T, got []Wait, want ...Wait) {
+func checkWaits(t *testing.T, got []Wait, want ...Wait) {
 	t.Helper()
 	if !slices.Equal(got, want) {
 		t.Errorf("got  %+v\nwant %+v", got, want)
@@ -77,49 +80,49 @@ func wantWaits(t *testing.T, got []Wait, want ...Wait) {
 }
 
 func TestWaitQuery_VideosInModerationStartInOrder(t *testing.T) {
-	wantWaits(t, newQueueFixture(0, 3, 0).all(openingAt(5, 30, 32)),
+	checkWaits(t, newQueueFixture(0, 3, 0).allWaits(specForecastAt(5, 30, 32)),
 		waitAt(CauseModeration, 5, 30), waitAt(CauseModeration, 6, 32), waitAt(CauseModeration, 7, 40), waitAt(CauseGPUs, 8, 42))
 }
 
 func TestWaitQuery_CountsAFreshlySubmittedGangOnce(t *testing.T) {
 	q := newQueueFixture(0, 2, 0)
 	q.gangs[q.ids[0].GangID()] = ganginfo.Forecast{State: gang.Queued, Position: 1, Ready: afterNoon(20), Ends: afterNoon(30)}
-	wantWaits(t, q.all(openingAt(2, 30)), waitAt(CauseGPUs, 1, 20), waitAt(CauseModeration, 2, 30), waitAt(CauseGPUs, 3, 40))
+	checkWaits(t, q.allWaits(specForecastAt(2, 30)), waitAt(CauseGPUs, 1, 20), waitAt(CauseModeration, 2, 30), waitAt(CauseGPUs, 3, 40))
 }
 
 func TestWaitQuery_ActiveLimitWaitsForEarlierVideos(t *testing.T) {
 	q := newQueueFixture(2, 4, 0)
 	q.submit(0, ganginfo.Forecast{State: gang.Launching, Ready: afterNoon(50), Ends: afterNoon(60)})
 	q.submit(1, ganginfo.Forecast{State: gang.Queued, Position: 1, Ready: afterNoon(25), Ends: afterNoon(35)})
-	wantWaits(t, q.all(openingAt(2, 5, 5, 5, 5)), waitAt(CauseLoading, 0, 50), waitAt(CauseGPUs, 1, 25),
+	checkWaits(t, q.allWaits(specForecastAt(2, 5, 5, 5, 5)), waitAt(CauseLoading, 0, 50), waitAt(CauseGPUs, 1, 25),
 		waitAt(CauseActiveLimit, 2, 35), waitAt(CauseActiveLimit, 3, 45), waitAt(CauseActiveLimit, 4, 55))
-	other := q.resolve(q.WaitQueryForPlan("b", &q.plan, noon, instantValidation), openingAt(2, 5))
-	wantWaits(t, other, waitAt(CauseGPUs, 2, 5))
+	other := q.resolve(q.WaitQueryForPlan("b", &q.plan, noon, instantValidation), specForecastAt(2, 5))
+	checkWaits(t, other, waitAt(CauseGPUs, 2, 5))
 }
 
 func TestWaitQuery_ExtrapolatesALongBacklog(t *testing.T) {
 	q := newQueueFixture(1, 1000, 0)
 	q.Step(noon, Cancel{ID: q.ids[500]})
-	wantWaits(t, q.resolve(q.WaitQuery(q.ids[999:], instantValidation), openingAt(1, 5, 5)), waitAt(CauseActiveLimit, 999, 5+9980))
+	checkWaits(t, q.resolve(q.WaitQuery(q.ids[999:], instantValidation), specForecastAt(1, 5, 5)), waitAt(CauseActiveLimit, 999, 5+9980))
 }
 
 func TestWaitQuery_OmitsUnknownTimes(t *testing.T) {
 	q := newQueueFixture(1, 2, 0)
-	wantWaits(t, q.all(ganginfo.SpecForecast{Code: client.WaitConstraint, Position: 1})[1:], Wait{Cause: CauseNoCapacity, Position: 2}, Wait{Cause: CauseNoCapacity, Position: 3})
-	wantWaits(t, q.WaitQuery(q.ids, instantValidation).Waits(ganginfo.ForecastResult{}, noon), Wait{Cause: CauseModeration, Position: 1}, Wait{Cause: CauseActiveLimit, Position: 2})
+	checkWaits(t, q.allWaits(ganginfo.SpecForecast{Code: client.WaitConstraint, Position: 1})[1:], Wait{Cause: CauseNoCapacity, Position: 2}, Wait{Cause: CauseNoCapacity, Position: 3})
+	checkWaits(t, q.WaitQuery(q.ids, instantValidation).Waits(ganginfo.ForecastResult{}, noon), Wait{Cause: CauseModeration, Position: 1}, Wait{Cause: CauseActiveLimit, Position: 2})
 
 	q.submit(0, ganginfo.Forecast{State: gang.Queued, Code: client.WaitHeld, Position: 1})
-	wantWaits(t, q.all(openingAt(2, 5))[:2], Wait{Cause: CauseHeld, Position: 1}, Wait{Cause: CauseActiveLimit, Position: 2})
+	checkWaits(t, q.allWaits(specForecastAt(2, 5))[:2], Wait{Cause: CauseHeld, Position: 1}, Wait{Cause: CauseActiveLimit, Position: 2})
 
 	q = newQueueFixture(0, 1, 0)
 	q.Step(noon, Reviewed{ID: q.ids[0], Err: ErrNotModerated})
-	wantWaits(t, q.all(openingAt(1, 5))[:1], Wait{Cause: CauseNotModerated, Position: 1})
+	checkWaits(t, q.allWaits(specForecastAt(1, 5))[:1], Wait{Cause: CauseNotModerated, Position: 1})
 }
 
 func TestWaitQuery_StartIsNeverInThePast(t *testing.T) {
 	q := newQueueFixture(0, 1, 0)
 	q.submit(0, ganginfo.Forecast{State: gang.Launching, Ready: afterNoon(-7), Ends: afterNoon(3)})
-	wantWaits(t, q.resolve(q.WaitQuery(q.ids, instantValidation), ganginfo.SpecForecast{}), waitAt(CauseLoading, 0, 1))
+	checkWaits(t, q.resolve(q.WaitQuery(q.ids, instantValidation), ganginfo.SpecForecast{}), waitAt(CauseLoading, 0, 1))
 }
 
 func TestWaitQuery_PreemptedVideoHasAPosition(t *testing.T) {
@@ -128,7 +131,7 @@ func TestWaitQuery_PreemptedVideoHasAPosition(t *testing.T) {
 	for _, state := range []gang.State{gang.Running, gang.Queued} {
 		q.Step(noon, GangUpdated{ID: q.ids[0], Status: ganginfo.Status{Record: gang.Record{State: state}}})
 	}
-	wantWaits(t, q.resolve(q.WaitQuery(q.ids, instantValidation), ganginfo.SpecForecast{}), waitAt(CauseInterrupted, 4, 20))
+	checkWaits(t, q.resolve(q.WaitQuery(q.ids, instantValidation), ganginfo.SpecForecast{}), waitAt(CauseInterrupted, 4, 20))
 }
 
 func TestWaitQuery_DeadlineAtRisk(t *testing.T) {
@@ -138,28 +141,28 @@ func TestWaitQuery_DeadlineAtRisk(t *testing.T) {
 		opening  ganginfo.SpecForecast
 		want     bool
 	}{
-		"no deadline":          {0, openingAt(1, 900), false},
-		"in time":              {60, openingAt(1, 30), false},
-		"within the tolerance": {60, openingAt(1, 52), false},
-		"clearly late":         {60, openingAt(1, 70), true},
+		"no deadline":          {0, specForecastAt(1, 900), false},
+		"in time":              {60, specForecastAt(1, 30), false},
+		"within the tolerance": {60, specForecastAt(1, 52), false},
+		"clearly late":         {60, specForecastAt(1, 70), true},
 		"shorter than the run": {5, blocked, true},
 		"fits the fastest run": {6, blocked, false},
 	} {
-		created := newQueueFixture(0, 1, c.deadline).all(c.opening)[0]
-		estimated := newQueueFixture(0, 0, c.deadline).all(c.opening)[0]
+		created := newQueueFixture(0, 1, c.deadline).allWaits(c.opening)[0]
+		estimated := newQueueFixture(0, 0, c.deadline).allWaits(c.opening)[0]
 		if created.AtRisk != c.want || estimated.AtRisk != c.want {
-			t.Errorf("%s: created %+v, estimated %+v", name, created, estimated)
+			t.Errorf("%s: wrong AtRisk in the created video's wait %+v or the estimate's %+v", name, created, estimated)
 		}
 	}
 }
 
-func TestWait_IgnoresDrift(t *testing.T) {
+func TestWait_DiffersIgnoresSmallChanges(t *testing.T) {
 	for _, c := range []struct {
 		from, to int
 		want     bool
 	}{{10, 12, false}, {10, 13, true}, {1000, 1040, false}, {1000, 900, true}} {
 		if got := waitAt(CauseGPUs, 1, c.to).Differs(waitAt(CauseGPUs, 1, c.from), noon); got != c.want {
-			t.Errorf("from %d s to %d s: %t", c.from, c.to, got)
+			t.Errorf("Differs for a start that moved from %d s to %d s = %t, want the opposite", c.from, c.to, got)
 		}
 	}
 }

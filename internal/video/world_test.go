@@ -27,19 +27,19 @@ type world struct {
 	// committedBeforeCrash returns how many of n batches a crashing agent manages to commit.
 	committedBeforeCrash func(n int) int
 
-	kv          map[string][]byte
-	last        map[ID]*Record // the last version written, even if since removed from Consul
-	seen        map[ID]int     // the progress that users have seen
-	tasks       []Action
-	responses   []Response
-	lastReplyID int
+	kv           map[string][]byte
+	lastWritten  map[ID]*Record // the last version written, even if since removed from Consul
+	seenProgress map[ID]int     // the progress that users have seen
+	tasks        []Action
+	responses    []Response
+	lastReplyID  int
 
 	gangs        map[ID]*ganginfo.Status
 	specs        map[ID][]byte
 	changedGangs []ID // videos whose gangs have changed
 	published    map[ID]bool
 	archive      map[ID]Record
-	received     map[string][]Delivery // by URL
+	received     map[string][]Delivery // keyed by URL
 	urls         []string              // registered by tenant "a"
 	subscribers  []string              // from the last Subscribe action
 	steps        int                   // the number of steps of each gang
@@ -58,7 +58,7 @@ func newWorld(t rapid.TB) *world {
 				return now.Add(time.Minute), now.Sub(first) < 7*24*time.Hour
 			},
 		},
-		kv: make(map[string][]byte), last: make(map[ID]*Record), seen: make(map[ID]int),
+		kv: make(map[string][]byte), lastWritten: make(map[ID]*Record), seenProgress: make(map[ID]int),
 		gangs: make(map[ID]*ganginfo.Status), specs: make(map[ID][]byte), published: make(map[ID]bool),
 		archive: make(map[ID]Record), received: make(map[string][]Delivery),
 	}
@@ -98,6 +98,7 @@ func decodeInto[T any](to *[]*T, decode func(string, []byte) (*T, error)) func(s
 	}
 }
 
+// outcome returns the outcome of a component's next operation: the forced one if there is one, or else the chosen one.
 func (w *world) outcome(component string, outcomes ...string) string {
 	if forced := w.forced[component]; forced != "" {
 		return forced
@@ -125,7 +126,7 @@ func (w *world) step(inputs ...Input) {
 	for _, a := range out.Actions {
 		w.dispatch(a)
 	}
-	w.check()
+	w.checkInvariants()
 }
 
 func (w *world) commit(batch gang.Batch) {
@@ -133,11 +134,11 @@ func (w *world) commit(batch gang.Batch) {
 	keys := make(map[string]bool)
 	for _, c := range batch {
 		size += len(c.Key) + len(c.Value)
-		if old, is := w.kv[c.Key]; keys[c.Key] || c.Create && is {
-			w.t.Fatalf("%s is written twice, over %s", c.Key, old)
+		if old, ok := w.kv[c.Key]; keys[c.Key] || c.Create && ok {
+			w.t.Fatalf("%s is written twice in one transaction, or created although it exists as %s", c.Key, old)
 		}
 		keys[c.Key] = true
-		if id, is := strings.CutPrefix(c.Key, Prefix); is {
+		if id, ok := strings.CutPrefix(c.Key, Prefix); ok {
 			w.checkWrite(ID(id), c)
 		}
 		w.kv[c.Key] = c.Value
@@ -158,8 +159,8 @@ func (w *world) dispatch(a Action) {
 	case InternalError:
 		w.t.Fatalf("%v", a.Err)
 	case Publish:
-		if r := w.last[a.ID]; r.State != Publishing || r.Deleted {
-			w.t.Fatalf("%s is published, and is %s, deleted: %t", a.ID, r.State, r.Deleted)
+		if r := w.lastWritten[a.ID]; r.State != Publishing || r.Deleted {
+			w.t.Fatalf("Publish for %s, which is %s, deleted = %t; want a publishing video that is not deleted", a.ID, r.State, r.Deleted)
 		}
 		w.tasks = append(w.tasks, a)
 	case Subscribe:
@@ -255,13 +256,13 @@ func (w *world) sortedGangs() []ID { return slices.Sorted(maps.Keys(w.gangs)) }
 
 var secret = gang.SealKey("a secret")
 
-// request returns a record as the service passes it to Create. The same key gives the same request.
+// request returns a record as the service passes it to Create. The same key yields the same request.
 func request(tenant, key string, change func(*Request)) Record {
 	r := Record{Tenant: tenant, ID: NewID(secret, tenant, key), Seed: 7, WebhookSecret: "whsec_x", Request: Request{Prompt: "a sea, " + key}}
 	if change != nil {
 		change(&r.Request)
 	}
-	plan, err := models.Plan(&r.Request)
+	plan, err := testCatalog.Plan(&r.Request)
 	if err != nil {
 		panic(err)
 	}
@@ -311,19 +312,19 @@ func (w *world) register(urls ...string) {
 		if url == allEventsURL {
 			e.Events = Events
 		}
-		if a, _ := w.call(func(reply int) Input { return Register{e, reply} }); a.Err != nil {
-			w.t.Fatalf("%v", a.Err)
+		if resp, _ := w.call(func(reply int) Input { return Register{e, reply} }); resp.Err != nil {
+			w.t.Fatalf("%v", resp.Err)
 		}
 	}
 }
 
 func (w *world) mustCreate(r Record) ID {
 	w.t.Helper()
-	a, _ := w.create(r)
-	if a.Err != nil || a.Replayed {
-		w.t.Fatalf("create: %v, replayed: %t", a.Err, a.Replayed)
+	resp, _ := w.create(r)
+	if resp.Err != nil || resp.Replayed {
+		w.t.Fatalf("create: %v, replayed: %t", resp.Err, resp.Replayed)
 	}
-	return a.Video.ID
+	return resp.Video.ID
 }
 
 func (w *world) requireState(id ID, want State) {
@@ -336,9 +337,9 @@ func (w *world) requireState(id ID, want State) {
 // runUntil runs the simulation until a video is in the given state.
 func (w *world) runUntil(id ID, want State) {
 	w.t.Helper()
-	for w.last[id].State != want {
+	for w.lastWritten[id].State != want {
 		if !w.advance() {
-			w.t.Fatalf("%s never became %s; its state is %s", id, want, w.last[id].State)
+			w.t.Fatalf("%s never became %s; its state is %s", id, want, w.lastWritten[id].State)
 		}
 	}
 }

@@ -35,7 +35,7 @@ const (
 	Black        DefectCode = "black"
 	Frozen       DefectCode = "frozen"
 
-	// These are only warnings.
+	// The remaining defects are only warnings.
 	MostlyBlack   DefectCode = "mostly_black"
 	MostlyStill   DefectCode = "mostly_still"
 	Unplayable    DefectCode = "unplayable"
@@ -57,42 +57,42 @@ func (c clip) defects(want Want) []Defect {
 	if c.frames < want.Frames {
 		add(TooFewFrames, "The video has %d frames, but at least %d were requested.", c.frames, want.Frames)
 	}
-	switch opening := min(c.duration*15/100, time.Second); {
-	case c.blackFrom(0, 0):
+	switch introLength := min(c.duration*15/100, time.Second); {
+	case c.isBlackFrom(0, 0):
 		add(Black, "The video is entirely black.")
-	case c.blackFrom(0, thinStrip):
+	case c.isBlackFrom(0, thinStrip):
 		add(Black, "The video is black except for a strip at its edge.")
-	case c.blackFrom(opening, thinStrip):
+	case c.isBlackFrom(introLength, thinStrip):
 		add(Black, "The video is black after its first frames.")
-	case c.frozenFrom(0):
+	case c.isFrozenFrom(0):
 		add(Frozen, "The video has no motion.")
-	case c.frozenFrom(opening) && c.stills[len(c.stills)-1].blank(0):
+	case c.isFrozenFrom(introLength) && c.stills[len(c.stills)-1].isBlank(0):
 		add(Frozen, "The video is blank after its first frames.")
 	}
 	return defects
 }
 
-// playable lists the pixel formats of each codec that the major browsers decode without special hardware.
-var playable = map[string][]string{
+// playableFormats lists the pixel formats of each codec that the major browsers decode without special hardware.
+var playableFormats = map[string][]string{
 	"h264": {"yuv420p", "yuvj420p"}, "vp8": {"yuv420p"}, "vp9": {"yuv420p", "yuv420p10le"}, "av1": {"yuv420p", "yuv420p10le"}, "gif": {""},
 }
 
 // warnings returns the defects that do not prevent publication.
 func (c clip) warnings() (out []Defect) {
-	black := time.Duration(0)
+	blackTime := time.Duration(0)
 	end := c.duration
 	for _, s := range slices.Backward(c.stills) {
-		if c.black(s, wideStrip) || !s.dark() && s.blank(thinStrip) {
-			black += end - s.at
+		if c.isBlack(s, wideStrip) || !s.isDark() && s.isBlank(thinStrip) {
+			blackTime += end - s.at
 		}
 		end = s.at
 	}
-	if black > c.duration/2 {
+	if blackTime > c.duration/2 {
 		out = append(out, Defect{MostlyBlack, "Most of the video is black or blank."})
-	} else if c.frozenFrom(c.duration / 2) {
+	} else if c.isFrozenFrom(c.duration / 2) {
 		out = append(out, Defect{MostlyStill, "The second half of the video has no motion."})
 	}
-	if !slices.Contains(playable[c.codec], c.pixelFormat) {
+	if !slices.Contains(playableFormats[c.codec], c.pixelFormat) {
 		out = append(out, Defect{Unplayable, "Some browsers cannot play the video's codec or pixel format."})
 	}
 	return out
@@ -100,24 +100,27 @@ func (c clip) warnings() (out []Defect) {
 
 // tolerance returns the allowed difference in duration, in seconds. Models may render 81 frames if 80 were requested.
 func (c clip) tolerance(wantSeconds float64) float64 {
-	const longestFrame = 1. / 8 // otherwise a clip of one frame could have any length
+	const longestFrame = 1. / 8 // caps a frame's length; otherwise a clip of one frame could have any length
 	frame := c.duration.Seconds() / float64(max(c.frames, 1))
 	return max(wantSeconds*0.05, min(frame, longestFrame)) + 0.001
 }
 
 // Samples are compared after downscaling, which removes noise and compression artifacts.
 const (
-	// blackEdge is large enough to keep a star visible. At that size, black with barely visible noise has a
-	// brightness of 10 out of 255, and a night scene reaches 240.
+	// A sample is black if, scaled to blackEdge pixels, every color value is below blackBelow. That size keeps a star
+	// visible. At that size, black with barely visible noise has a brightness of 10 out of 255, and a night scene
+	// reaches 240.
 	blackEdge, blackBelow = 64, 13
-	// frozenEdge is large enough to keep the flicker of a candle. At that size, noisy and compressed copies of one
-	// frame differ by up to 6, and the frames of a calm night scene by 40.
+	// Two samples are the same if, scaled to frozenEdge pixels, they differ by less than frozenBelow. That size keeps
+	// the flicker of a candle. At that size, noisy and compressed copies of one frame differ by up to 6, and the
+	// frames of a calm night scene by 40.
 	frozenEdge, frozenBelow = 32, 7
 	// detailThreshold is a difference in one pixel of a full-size sample that noise does not reach. It detects
 	// subjects that are only a few pixels in size.
 	detailThreshold = 96
-	// A difference of faintThreshold counts too if the background is flat within faintRadius pixels, and if it is
-	// local: unlike with noise, fewer than one in faintShare pixels differ by a quarter as much.
+	// A difference as small as faintThreshold also counts, on two conditions. The background must be flat within
+	// faintRadius pixels. The difference must also be local, which noise is not: fewer than one in faintShare pixels
+	// may differ by a quarter as much.
 	faintThreshold, faintRadius, faintShare = 16, 8, 500
 	// thinStrip and wideStrip are margins, in percent of the width or height.
 	thinStrip, wideStrip = 12, 30
@@ -125,19 +128,19 @@ const (
 
 func (c clip) downscaled(s still, edge int) *image.RGBA { return scaled(s.icon, fit(c.size, edge)) }
 
-// blackFrom reports whether the last sample at or before a time, and every later sample, is black.
-func (c clip) blackFrom(at time.Duration, margin int) bool {
+// isBlackFrom reports whether the last sample at or before a time, and every later sample, is black.
+func (c clip) isBlackFrom(at time.Duration, margin int) bool {
 	for _, s := range slices.Backward(c.stills) {
-		if black := c.black(s, margin); !black || s.at <= at {
+		if black := c.isBlack(s, margin); !black || s.at <= at {
 			return black
 		}
 	}
 	return false
 }
 
-// black reports whether a sample shows nothing, or only a strip within its margins. Unlike a small
+// isBlack reports whether a sample is entirely black, or black except for a strip within its margins. Unlike a small
 // subject, a strip covers three quarters of a row or column.
-func (c clip) black(s still, margin int) bool {
+func (c clip) isBlack(s still, margin int) bool {
 	img := c.downscaled(s, blackEdge)
 	size := img.Rect.Size()
 	inset := size.Mul(margin).Div(100)
@@ -159,7 +162,7 @@ func (c clip) black(s still, margin int) bool {
 	return 4*slices.Max(rows) >= 3*size.X || 4*slices.Max(columns) >= 3*size.Y
 }
 
-// fullSize decodes the sample's JPEG. That is slow, so it is used only to confirm what the icon suggests.
+// fullSize decodes the sample's JPEG. That is slow, so callers use it only to confirm a result from the downscaled icon.
 func (s still) fullSize() *image.RGBA {
 	img, err := jpeg.Decode(bytes.NewReader(s.jpeg))
 	if err != nil {
@@ -170,15 +173,15 @@ func (s still) fullSize() *image.RGBA {
 	return out
 }
 
-// dark reports whether the middle of a sample is black.
-func (s still) dark() bool {
+// isDark reports whether the center of a sample is black.
+func (s still) isDark() bool {
 	middle := s.icon.PixOffset(iconEdge/2, iconEdge/2)
 	return slices.Max(s.icon.Pix[middle:][:3]) < blackBelow
 }
 
-// blank reports whether a sample has only one color inside its margins.
-func (s still) blank(margin int) bool {
-	if !flat(withoutMargins(s.icon, margin)) {
+// isBlank reports whether a sample has only one color inside its margins.
+func (s still) isBlank(margin int) bool {
+	if !isFlat(withoutMargins(s.icon, margin)) {
 		return false
 	}
 	full := withoutMargins(s.fullSize(), margin)
@@ -202,10 +205,11 @@ func background(img *image.RGBA) *image.RGBA {
 	return &image.RGBA{Pix: bytes.Repeat(img.Pix[:4], len(img.Pix)/4), Stride: img.Stride, Rect: img.Rect}
 }
 
-func flat(img *image.RGBA) bool { return maxDifference(img, background(img)) < frozenBelow }
+// isFlat reports whether every pixel has nearly the same color as the first.
+func isFlat(img *image.RGBA) bool { return maxDifference(img, background(img)) < frozenBelow }
 
-// frozenFrom reports whether the last sample at or before a time, and every later sample, show the same image.
-func (c clip) frozenFrom(at time.Duration) bool {
+// isFrozenFrom reports whether the last sample at or before a time, and every later sample, show the same image.
+func (c clip) isFrozenFrom(at time.Duration) bool {
 	for len(c.stills) > 1 && c.stills[1].at <= at {
 		c.stills = c.stills[1:]
 	}
@@ -222,28 +226,28 @@ func (c clip) frozenFrom(at time.Duration) bool {
 // differInDetail reports whether two full-size samples differ by more than noise. A faint difference must be on a
 // flat background in one of them, where compression leaves no artifacts.
 func differInDetail(a, b *image.RGBA) bool {
-	var largest, at int
+	var largest, largestOffset int
 	for i, d := range differences(a, b) {
 		if d > largest {
 			largest = d
-			at = i
+			largestOffset = i
 		}
 	}
 	if largest < faintThreshold || largest >= detailThreshold {
 		return largest >= detailThreshold
 	}
-	near := 0
-	all := 0
+	similarCount := 0
+	totalCount := 0
 	for _, d := range differences(a, b) {
-		all++
+		totalCount++
 		if 4*d >= largest {
-			near++
+			similarCount++
 		}
 	}
-	x := at % a.Stride / 4
-	y := at / a.Stride
-	around := image.Rect(x, y, x+1, y+1).Inset(-faintRadius).Intersect(a.Rect)
-	return near*faintShare < all && (flat(cropped(a, around)) || flat(cropped(b, around)))
+	x := largestOffset % a.Stride / 4
+	y := largestOffset / a.Stride
+	neighborhood := image.Rect(x, y, x+1, y+1).Inset(-faintRadius).Intersect(a.Rect)
+	return similarCount*faintShare < totalCount && (isFlat(cropped(a, neighborhood)) || isFlat(cropped(b, neighborhood)))
 }
 
 // maxDifference returns the largest difference in any color channel of any pixel, between two images of the same size.

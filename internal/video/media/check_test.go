@@ -11,16 +11,16 @@ import (
 	"time"
 )
 
-func codes(defects []Defect) []DefectCode {
+func defectCodes(defects []Defect) []DefectCode {
 	var out []DefectCode
-	for _, f := range defects {
-		out = append(out, f.Code)
+	for _, defect := range defects {
+		out = append(out, defect.Code)
 	}
 	return out
 }
 
 func TestDefects_SizeLengthAndFrameCount(t *testing.T) {
-	wan := clip{size: image.Pt(1280, 720), frames: 81, duration: 5062500 * time.Microsecond, stills: moving(8)}
+	wan := clip{size: image.Pt(1280, 720), frames: 81, duration: 5062500 * time.Microsecond, stills: movingSamples(8)}
 	for _, c := range []struct {
 		want   Want
 		faults []DefectCode
@@ -33,35 +33,35 @@ func TestDefects_SizeLengthAndFrameCount(t *testing.T) {
 		{Want{Width: 720}, []DefectCode{WrongSize}},
 		{Want{720, 1280, 10, 160}, []DefectCode{WrongSize, WrongLength, TooFewFrames}},
 	} {
-		if got := wan.defects(c.want); !slices.Equal(codes(got), c.faults) {
+		if got := wan.defects(c.want); !slices.Equal(defectCodes(got), c.faults) {
 			t.Errorf("%+v: %v", c.want, got)
 		}
 	}
-	short := clip{size: screen.Max, frames: 10, duration: 500 * time.Millisecond, stills: moving(2)}
+	short := clip{size: screen.Max, frames: 10, duration: 500 * time.Millisecond, stills: movingSamples(2)}
 	if got := short.defects(Want{Seconds: 0.45}); len(got) != 0 {
-		t.Errorf("a frame too many: %v", got)
+		t.Errorf("defects of a clip with one extra frame = %v, want none", got)
 	}
-	slow := clip{size: screen.Max, frames: 2, duration: 10 * time.Second, stills: moving(2)}
+	slow := clip{size: screen.Max, frames: 2, duration: 10 * time.Second, stills: movingSamples(2)}
 	if got := slow.defects(Want{Seconds: 5}); len(got) != 1 {
-		t.Errorf("two frames, as long as ten: %v", got)
+		t.Errorf("defects of two frames that last 10 s = %v, want only the wrong length", got)
 	}
 }
 
 var screen = image.Rect(0, 0, 640, 360)
 
-func plain(c color.Color) *image.RGBA {
+func solidImage(c color.Color) *image.RGBA {
 	img := image.NewRGBA(screen)
 	draw.Draw(img, screen, image.NewUniform(c), image.Point{}, draw.Src)
 	return img
 }
 
-func spot(img *image.RGBA, x, y, edge int, c color.Color) *image.RGBA {
+func drawSquare(img *image.RGBA, x, y, edge int, c color.Color) *image.RGBA {
 	draw.Draw(img, image.Rect(x, y, x+edge, y+edge), image.NewUniform(c), image.Point{}, draw.Src)
 	return img
 }
 
-// noisy adds a random value of up to ±amplitude to each color channel of each pixel.
-func noisy(img *image.RGBA, amplitude int, seed uint64) *image.RGBA {
+// addNoise adds a random value of up to ±amplitude to each color channel of each pixel.
+func addNoise(img *image.RGBA, amplitude int, seed uint64) *image.RGBA {
 	random := rand.New(rand.NewPCG(seed, 0))
 	for i := range img.Pix {
 		if i%4 != 3 {
@@ -71,9 +71,9 @@ func noisy(img *image.RGBA, amplitude int, seed uint64) *image.RGBA {
 	return img
 }
 
-// moving returns samples in which a small square moves.
-func moving(n int) []still {
-	return samples(n, func(i int) *image.RGBA { return spot(plain(color.Gray{90}), 20+30*i, 100, 20, color.White) })
+// movingSamples returns samples in which a small square moves.
+func movingSamples(n int) []still {
+	return samples(n, func(i int) *image.RGBA { return drawSquare(solidImage(color.Gray{90}), 20+30*i, 100, 20, color.White) })
 }
 
 func samples(n int, img func(i int) *image.RGBA) []still {
@@ -90,27 +90,33 @@ func TestDefects_BlackAndFrozen(t *testing.T) {
 		img   func(i int) *image.RGBA
 		fault DefectCode
 	}{
-		"black":                      {func(int) *image.RGBA { return plain(color.Black) }, Black},
-		"black with noise":           {func(i int) *image.RGBA { return noisy(plain(color.Black), 12, uint64(i)) }, Black},
-		"a flash in the dark":        {func(i int) *image.RGBA { return plain(color.Gray{uint8(i / 3 * 200)}) }, ""},
-		"a star that moves at night": {func(i int) *image.RGBA { return spot(plain(color.Black), 20+20*i, 50, 5, color.White) }, ""},
-		"a dark room":                {func(i int) *image.RGBA { return spot(plain(color.Gray{6}), 100+20*i, 100, 100, color.Gray{25}) }, ""},
-		"grey":                       {func(int) *image.RGBA { return plain(grey) }, Frozen},
-		"a photograph":               {func(int) *image.RGBA { return spot(plain(grey), 100, 100, 100, color.White) }, Frozen},
-		"a photograph with noise":    {func(i int) *image.RGBA { return noisy(spot(plain(grey), 100, 100, 100, color.White), 12, uint64(i)) }, Frozen},
-		"a candle that flickers":     {func(i int) *image.RGBA { return spot(plain(grey), 300, 200, 10, color.Gray{uint8(150 + 50*(i%2))}) }, ""},
-		"a slow dawn":                {func(i int) *image.RGBA { return plain(color.Gray{uint8(90 + 3*i)}) }, ""},
+		"black":                      {func(int) *image.RGBA { return solidImage(color.Black) }, Black},
+		"black with noise":           {func(i int) *image.RGBA { return addNoise(solidImage(color.Black), 12, uint64(i)) }, Black},
+		"a flash in the dark":        {func(i int) *image.RGBA { return solidImage(color.Gray{uint8(i / 3 * 200)}) }, ""},
+		"a star that moves at night": {func(i int) *image.RGBA { return drawSquare(solidImage(color.Black), 20+20*i, 50, 5, color.White) }, ""},
+		"a dark room": {func(i int) *image.RGBA {
+			return drawSquare(solidImage(color.Gray{6}), 100+20*i, 100, 100, color.Gray{25})
+		}, ""},
+		"grey":         {func(int) *image.RGBA { return solidImage(grey) }, Frozen},
+		"a photograph": {func(int) *image.RGBA { return drawSquare(solidImage(grey), 100, 100, 100, color.White) }, Frozen},
+		"a photograph with noise": {func(i int) *image.RGBA {
+			return addNoise(drawSquare(solidImage(grey), 100, 100, 100, color.White), 12, uint64(i))
+		}, Frozen},
+		"a candle that flickers": {func(i int) *image.RGBA {
+			return drawSquare(solidImage(grey), 300, 200, 10, color.Gray{uint8(150 + 50*(i%2))})
+		}, ""},
+		"a slow dawn": {func(i int) *image.RGBA { return solidImage(color.Gray{uint8(90 + 3*i)}) }, ""},
 	} {
 		var want []DefectCode
 		if c.fault != "" {
 			want = []DefectCode{c.fault}
 		}
-		if got := (clip{size: screen.Max, stills: samples(4, c.img)}).defects(Want{}); !slices.Equal(codes(got), want) {
+		if got := (clip{size: screen.Max, stills: samples(4, c.img)}).defects(Want{}); !slices.Equal(defectCodes(got), want) {
 			t.Errorf("%s: %v, want %v", name, got, want)
 		}
 	}
-	if got := (clip{size: screen.Max, stills: moving(1)}).defects(Want{}); len(got) != 1 || got[0].Code != Frozen {
-		t.Errorf("a single frame: %v", got)
+	if got := (clip{size: screen.Max, stills: movingSamples(1)}).defects(Want{}); len(got) != 1 || got[0].Code != Frozen {
+		t.Errorf("defects of a single frame = %v, want frozen", got)
 	}
 }
 
@@ -154,7 +160,7 @@ func TestInspect_DefectsAndWarnings(t *testing.T) {
 		"small subject in a corner":     {"scale=12:12,hue=h=90*t,pad=320:180:2:2", "", ""},
 	} {
 		r := inspectFile(t, generateVideo(t, "a.mp4", "testsrc2=s=320x180:r=8:d=5,"+c.filter, "-preset", "veryfast"), Options{Want: Want{Seconds: 5}})
-		if got, want := fmt.Sprint(codes(r.Faults), codes(r.Warnings)), fmt.Sprintf("[%s] [%s]", c.fault, c.warning); got != want {
+		if got, want := fmt.Sprint(defectCodes(r.Faults), defectCodes(r.Warnings)), fmt.Sprintf("[%s] [%s]", c.fault, c.warning); got != want {
 			t.Errorf("%s: %s, want %s", name, got, want)
 		}
 	}
@@ -163,8 +169,8 @@ func TestInspect_DefectsAndWarnings(t *testing.T) {
 func TestInspect_WarnsOfUnplayableFormats(t *testing.T) {
 	for codec, args := range map[string][]string{"mpeg4": {"-c:v", "mpeg4"}, "h264": {"-pix_fmt", "yuv444p"}} {
 		r := inspectFile(t, generateVideo(t, "a.mp4", "testsrc2=s=96x54:r=10:d=1", args...), Options{})
-		if r.Codec != codec || !slices.Equal(codes(r.Warnings), []DefectCode{Unplayable}) {
-			t.Errorf("%v: %s, %v", args, r.Codec, r.Warnings)
+		if r.Codec != codec || !slices.Equal(defectCodes(r.Warnings), []DefectCode{Unplayable}) {
+			t.Errorf("%v: codec %s, warnings %v; want the unplayable warning", args, r.Codec, r.Warnings)
 		}
 	}
 }

@@ -18,10 +18,10 @@ import (
 
 // Limits of each ffmpeg process.
 const (
-	maxMemory     = 2 << 30  // bytes of address space
-	maxCPUSeconds = 120      // CPU time, because a busy machine would exceed a wall-clock limit
-	maxLog        = 32 << 20 // bytes
-	maxStderr     = 4 << 10  // bytes
+	maxMemoryBytes = 2 << 30  // bytes of address space
+	maxCPUSeconds  = 120      // CPU time, because a busy machine would exceed a wall-clock limit
+	maxLogBytes    = 32 << 20 // bytes
+	maxStderrBytes = 4 << 10  // bytes
 )
 
 // codecs lists the decoders that ffmpeg may use.
@@ -34,7 +34,7 @@ var (
 	noDecoder = regexp.MustCompile(`(Decoder \(codec|no decoder found for:) (` + strings.ReplaceAll(codecs, ",", "|") + `)\b|hardware accelerated AV1`)
 )
 
-// environment is ffmpeg's entire environment, because that of this process may hold secrets.
+// environment is ffmpeg's entire environment. It inherits nothing, because this process's environment may hold secrets.
 var environment = []string{
 	// These libraries reserve address space for each CPU or thread. OpenBLAS spins forever if it cannot.
 	"OPENBLAS_NUM_THREADS=1", "OMP_NUM_THREADS=1", "MALLOC_ARENA_MAX=1",
@@ -49,14 +49,14 @@ func CheckDecoder() error {
 	return nil
 }
 
-// run runs ffmpeg on untrusted input. The outputs receive descriptors 3 and up, of which the first is the log.
-func run(ctx context.Context, stdin io.Reader, outputs []*output, args ...string) error {
+// runFFmpeg runs ffmpeg on untrusted input. The outputs receive file descriptors 3 and up. The first output is ffmpeg's log.
+func runFFmpeg(ctx context.Context, stdin io.Reader, outputs []*output, args ...string) error {
 	if err := CheckDecoder(); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	stderr := &output{limit: maxStderr}
+	stderr := &output{limit: maxStderrBytes}
 	cmd := exec.CommandContext(ctx, "ffmpeg", args...)
 	cmd.Env = environment
 	cmd.Stdin = stdin

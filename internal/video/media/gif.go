@@ -14,8 +14,8 @@ import (
 
 // Limits of GIFs, in which a few bytes can encode very many pixels.
 const (
-	maxGIFPixels      = 2048 * 2048 // of the canvas
-	maxGIFTotalPixels = 2 << 30     // of all frames, counting each as the whole canvas
+	maxGIFPixels      = 2048 * 2048 // the area of the canvas
+	maxGIFTotalPixels = 2 << 30     // the sum over all frames, each counted as a whole canvas
 	maxGIFFrameBytes  = 32 << 20
 )
 
@@ -30,7 +30,7 @@ func decodeGIF(ctx context.Context, file io.ReadSeeker, sampling grid) (clip, er
 		return clip{}, err
 	}
 	c := clip{codec: "gif", size: g.size, frames: frames}
-	remaining := maxSampleBytes
+	remainingBytes := maxSampleBytes
 	canvas := newCanvas(g.size)
 	for i := range frames {
 		if ctx.Err() != nil {
@@ -41,12 +41,12 @@ func decodeGIF(ctx context.Context, file io.ReadSeeker, sampling grid) (clip, er
 			return clip{}, fmt.Errorf("frame %d of %d: %w", i, frames, err)
 		}
 		dispose := canvas.drawFrame(frame.Image[0], frame.Disposal[0])
-		end := c.duration + delay(frame.Delay[0])
+		end := c.duration + frameDuration(frame.Delay[0])
 		if sampling.hits(c.duration, end) || i == frames-1 {
 			img := scaled(canvas.RGBA, fit(g.size, sampling.edge))
-			s := still{c.duration, encode(img), scaled(img, iconRect.Max)}
-			remaining -= len(s.jpeg)
-			if remaining < 0 || len(c.stills) == maxSamples {
+			s := still{c.duration, encodeJPEG(img), scaled(img, iconRect.Max)}
+			remainingBytes -= len(s.jpeg)
+			if remainingBytes < 0 || len(c.stills) == maxSamples {
 				return clip{}, unreadable("the samples exceed %d frames or %d bytes", maxSamples, maxSampleBytes)
 			}
 			c.stills = append(c.stills, s)
@@ -66,7 +66,7 @@ func countGIF(ctx context.Context, file io.ReadSeeker) (int, error) {
 		if ctx.Err() != nil {
 			return 0, context.Cause(ctx)
 		}
-		switch err := g.next(); {
+		switch err := g.readFrame(); {
 		case err == io.EOF && frames == 0:
 			return 0, unreadable("no frames")
 		case err == io.EOF:
@@ -79,8 +79,8 @@ func countGIF(ctx context.Context, file io.ReadSeeker) (int, error) {
 	}
 }
 
-// delay returns how long a frame is shown. Like browsers, it treats a delay under 20 ms as 100 ms.
-func delay(hundredths int) time.Duration {
+// frameDuration returns how long a frame is shown. Like browsers, it treats a delay under 20 ms as 100 ms.
+func frameDuration(hundredths int) time.Duration {
 	if hundredths < 2 {
 		hundredths = 10
 	}
@@ -122,14 +122,14 @@ const (
 	gifTrailer   = 0x3b
 )
 
-// next reads the bytes of one frame, with the extensions before it. It returns io.EOF at the trailer.
-func (g *gifFile) next() error {
+// readFrame reads the bytes of one frame, with the extensions before it. It returns io.EOF at the trailer.
+func (g *gifFile) readFrame() error {
 	g.frame.Reset()
 	for {
 		if err := g.copy(1); err != nil {
 			return err
 		}
-		switch block := g.last(); block {
+		switch block := g.lastByte(); block {
 		case gifTrailer:
 			return io.EOF
 		case gifExtension:
@@ -143,7 +143,7 @@ func (g *gifFile) next() error {
 			if err := g.copy(9); err != nil {
 				return err
 			}
-			if err := g.copyColorTable(g.last()); err != nil {
+			if err := g.copyColorTable(g.lastByte()); err != nil {
 				return err
 			}
 			if err := g.copy(1); err != nil { // the LZW minimum code size
@@ -158,14 +158,14 @@ func (g *gifFile) next() error {
 
 // decode returns the next frame, as a single-frame GIF.
 func (g *gifFile) decode() (*gif.GIF, error) {
-	if err := g.next(); err != nil {
+	if err := g.readFrame(); err != nil {
 		return nil, err
 	}
-	one, err := gif.DecodeAll(io.MultiReader(bytes.NewReader(g.header), &g.frame, bytes.NewReader([]byte{gifTrailer})))
+	singleFrame, err := gif.DecodeAll(io.MultiReader(bytes.NewReader(g.header), &g.frame, bytes.NewReader([]byte{gifTrailer})))
 	if err != nil {
 		return nil, unreadable("%v", err)
 	}
-	return one, nil
+	return singleFrame, nil
 }
 
 // copyColorTable copies the color table that follows, if the flags indicate one.
@@ -179,17 +179,18 @@ func (g *gifFile) copyColorTable(flags byte) error {
 // copySubBlocks copies length-prefixed sub-blocks of up to 255 bytes, until an empty one.
 func (g *gifFile) copySubBlocks() error {
 	for {
-		if err := g.copy(1); err != nil || g.last() == 0 {
+		if err := g.copy(1); err != nil || g.lastByte() == 0 {
 			return err
 		}
-		if err := g.copy(int64(g.last())); err != nil {
+		if err := g.copy(int64(g.lastByte())); err != nil {
 			return err
 		}
 	}
 }
 
-func (g *gifFile) last() byte { return g.frame.Bytes()[g.frame.Len()-1] }
+func (g *gifFile) lastByte() byte { return g.frame.Bytes()[g.frame.Len()-1] }
 
+// copy appends the next n bytes of the file to the current frame.
 func (g *gifFile) copy(n int64) error {
 	if int64(g.frame.Len())+n > maxGIFFrameBytes {
 		return unreadable("a frame has more than %d bytes", maxGIFFrameBytes)

@@ -23,8 +23,8 @@ type gifFrame struct {
 	disposal byte
 }
 
-// animation returns a GIF of 8x8 pixels at 5 fps.
-func animation(t testing.TB, frames ...gifFrame) []byte {
+// encodeGIF returns a GIF of 8x8 pixels at 5 fps.
+func encodeGIF(t testing.TB, frames ...gifFrame) []byte {
 	t.Helper()
 	g := gif.GIF{Config: image.Config{Width: 8, Height: 8, ColorModel: colors}}
 	for _, f := range frames {
@@ -44,18 +44,18 @@ func animation(t testing.TB, frames ...gifFrame) []byte {
 }
 
 var (
-	all, left, right = image.Rect(0, 0, 8, 8), image.Rect(0, 0, 4, 8), image.Rect(4, 0, 8, 8)
+	wholeCanvas, leftHalf, rightHalf = image.Rect(0, 0, 8, 8), image.Rect(0, 0, 4, 8), image.Rect(4, 0, 8, 8)
 
-	boat = []gifFrame{{all, 1, gif.DisposalNone}, {left, 2, gif.DisposalPrevious}, {right, 2, gif.DisposalBackground}, {left, 0, gif.DisposalNone}}
+	testFrames = []gifFrame{{wholeCanvas, 1, gif.DisposalNone}, {leftHalf, 2, gif.DisposalPrevious}, {rightHalf, 2, gif.DisposalBackground}, {leftHalf, 0, gif.DisposalNone}}
 )
 
 func TestDecodeGIF_CompositesFrames(t *testing.T) {
-	got, err := decodeGIF(t.Context(), bytes.NewReader(animation(t, boat...)), newGrid(Options{Interval: 200 * time.Millisecond}))
+	got, err := decodeGIF(t.Context(), bytes.NewReader(encodeGIF(t, testFrames...)), newGrid(Options{Interval: 200 * time.Millisecond}))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if got.codec != "gif" || got.size.X != 8 || got.size.Y != 8 || got.frames != 4 || got.duration != 800*time.Millisecond || len(got.stills) != 4 {
-		t.Fatalf("got %+v", got)
+		t.Fatalf("clip = %+v, want an 8x8 GIF with 4 frames and 4 samples in 800ms", got)
 	}
 	for i, want := range [][2]color.RGBA{{red, red}, {green, red}, {red, green}, {red, black}} {
 		s := got.stills[i]
@@ -66,31 +66,31 @@ func TestDecodeGIF_CompositesFrames(t *testing.T) {
 }
 
 func TestDecodeGIF_RejectsTruncatedFiles(t *testing.T) {
-	whole := animation(t, boat...)
+	whole := encodeGIF(t, testFrames...)
 	for n := range whole {
 		if _, err := decodeGIF(t.Context(), bytes.NewReader(whole[:n]), newGrid(Options{Interval: 200 * time.Millisecond})); !errors.Is(err, ErrUnreadable) {
-			t.Errorf("%d of %d bytes: %v", n, len(whole), err)
+			t.Errorf("decoding %d of %d bytes = %v, want ErrUnreadable", n, len(whole), err)
 		}
 	}
 }
 
 func TestDecodeGIF_RejectsMaliciousFiles(t *testing.T) {
 	canvas := func(low, high byte) []byte {
-		g := animation(t, boat...)
+		g := encodeGIF(t, testFrames...)
 		copy(g[6:], []byte{low, high, low, high})
 		return g
 	}
-	one := animation(t, boat[0])
+	one := encodeGIF(t, testFrames[0])
 	frame := one[13+3*4 : len(one)-1] // after the header and its four colors
 	endless := append(append(canvas(0, 8)[:13+3*4], bytes.Repeat(frame, 1000)...), gifTrailer)
 	for name, c := range map[string]struct {
 		gif         []byte
 		wantMessage string
 	}{
-		"a huge canvas":            {canvas(0xff, 0xff), "65535x65535"},
-		"none":                     {canvas(0, 0), "0x0"},
-		"one smaller than a frame": {canvas(4, 0), "frame bounds"},
-		"a frame after another":    {endless, "more than 512 frames"},
+		"a huge canvas":                 {canvas(0xff, 0xff), "65535x65535"},
+		"an empty canvas":               {canvas(0, 0), "0x0"},
+		"a canvas smaller than a frame": {canvas(4, 0), "frame bounds"},
+		"too many frames":               {endless, "more than 512 frames"},
 	} {
 		if _, err := decodeGIF(t.Context(), bytes.NewReader(c.gif), newGrid(Options{Interval: 200 * time.Millisecond})); !errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), c.wantMessage) {
 			t.Errorf("%s: %v, want %q", name, err, c.wantMessage)
@@ -99,16 +99,16 @@ func TestDecodeGIF_RejectsMaliciousFiles(t *testing.T) {
 }
 
 func FuzzGIF(f *testing.F) {
-	f.Add(animation(f, boat...))
-	f.Add(animation(f, boat[0]))
-	f.Add(animation(f, boat...)[:60])
+	f.Add(encodeGIF(f, testFrames...))
+	f.Add(encodeGIF(f, testFrames[0]))
+	f.Add(encodeGIF(f, testFrames...)[:60])
 	f.Fuzz(func(t *testing.T, data []byte) {
 		got, err := decodeGIF(t.Context(), bytes.NewReader(data), newGrid(Options{Interval: 200 * time.Millisecond}))
 		switch {
 		case err != nil && !errors.Is(err, ErrUnreadable):
-			t.Errorf("the file is not blamed: %v", err)
+			t.Errorf("error = %v, want ErrUnreadable", err)
 		case err == nil && (len(got.stills) == 0 || got.frames < 1 || got.duration <= 0 || got.size.X*got.size.Y > maxGIFPixels):
-			t.Errorf("got %+v", got)
+			t.Errorf("decoded an empty or oversized clip: %+v", got)
 		case err == nil:
 			got.defects(Want{})
 		}

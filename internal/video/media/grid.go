@@ -12,7 +12,7 @@ const (
 	maxSteps       = 7200 // an hour at the default interval
 	maxCuts        = 64
 	maxSamples     = 8192     // steps and cuts, plus a margin for a video that runs long
-	maxSampleBytes = 56 << 20 // of all JPEGs, which keeps a report under 64 MiB
+	maxSampleBytes = 56 << 20 // the total size of the JPEGs; keeps a report under 64 MiB
 	sampleEdge     = 640      // pixels
 )
 
@@ -21,12 +21,12 @@ var iconRect = image.Rect(0, 0, iconEdge, iconEdge)
 // grid samples the frame that is on screen at each multiple of step, so every scene of that length has a sample.
 type grid struct {
 	step  time.Duration // whole microseconds
-	steps int           // within the requested duration
-	edge  int           // of a sample, in pixels
+	steps int           // the number of steps within the requested duration
+	edge  int           // the longer edge of a sample, in pixels
 }
 
-// newGrid divides the requested length into enough steps to fill a spritesheet. They are a little shorter than
-// the interval, or a video that loops at that interval would look frozen.
+// newGrid divides the requested length into enough steps to fill a spritesheet. The steps are a little shorter than
+// the interval. Otherwise, a video that loops at that interval would look frozen.
 func newGrid(o Options) grid {
 	interval := cmp.Or(o.Interval, DefaultInterval)
 	length := seconds(o.Want.Seconds)
@@ -35,7 +35,7 @@ func newGrid(o Options) grid {
 		g.step = length / time.Duration(g.steps)
 	}
 	g.step = (g.step + time.Microsecond - 1).Truncate(time.Microsecond)
-	const pixelsPerByte = 3 // of a very detailed JPEG
+	const pixelsPerByte = 3 // the compression of a very detailed JPEG
 	g.edge = min(sampleEdge, int(math.Sqrt(float64(pixelsPerByte*maxSampleBytes/g.steps))))
 	return g
 }

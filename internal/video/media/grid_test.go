@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// numbered is a source whose frames show their number in binary, too faintly to be scene cuts.
-const numbered = "color=s=64x16:r=100,geq=lum='116+20*mod(floor(N/pow(2,floor(X/8))),2)':cb=128:cr=128"
+// numberedSource is a source whose frames show their number in binary, too faintly to be scene cuts.
+const numberedSource = "color=s=64x16:r=100,geq=lum='116+20*mod(floor(N/pow(2,floor(X/8))),2)':cb=128:cr=128"
 
 func frameNumber(img image.Image) (n int) {
 	for bit := range 8 {
@@ -19,7 +19,7 @@ func frameNumber(img image.Image) (n int) {
 	return n
 }
 
-func TestInspect_MissesNoScene(t *testing.T) {
+func TestInspect_SamplesEveryScene(t *testing.T) {
 	for seed := range uint64(12) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		name := []string{"a.mp4", "a.webm", "a.gif"}[seed%3]
@@ -33,9 +33,9 @@ func TestInspect_MissesNoScene(t *testing.T) {
 		o := Options{Images: true, Interval: []time.Duration{100e6, 500e6, 730e6}[random.IntN(3)]}
 		o.Want.Seconds = times[len(times)-1].Seconds() * float64(random.IntN(2))
 		// Matroska keeps variable frame rates with every version's defaults.
-		path := generateVideo(t, "a.mkv", numbered, "-vf", fmt.Sprintf("trim=end_frame=%d,settb=1/1000,setpts='%s'", len(times), pts), "-enc_time_base", "1/100", "-bf", "0", "-qp", "5")
+		path := generateVideo(t, "a.mkv", numberedSource, "-vf", fmt.Sprintf("trim=end_frame=%d,settb=1/1000,setpts='%s'", len(times), pts), "-enc_time_base", "1/100", "-bf", "0", "-qp", "5")
 		args := map[string][]string{"a.mp4": {"-c", "copy"}, "a.webm": {"-c:v", "libvpx", "-enc_time_base", "1/100"}, "a.gif": {"-pix_fmt", "gray", "-enc_time_base", "1/100", "-final_delay", "2"}}[name]
-		r := inspectFile(t, generateVideo(t, name, numbered, append([]string{"-i", path, "-map", "1"}, args...)...), o)
+		r := inspectFile(t, generateVideo(t, name, numberedSource, append([]string{"-i", path, "-map", "1"}, args...)...), o)
 		last := -1
 		for _, s := range r.Samples {
 			n := frameNumber(decodeJPEG(t, s.JPEG))
@@ -54,6 +54,6 @@ func TestInspect_SamplesABoundedNumberOfCuts(t *testing.T) {
 	const flashes = "color=black:s=32x32:r=10:d=100,negate=enable='eq(mod(n,5),2)'"
 	r := inspectFile(t, generateVideo(t, "a.mp4", flashes, "-preset", "ultrafast"), Options{Images: true, Interval: time.Hour})
 	if len(r.Samples) != maxCuts+2 || r.Samples[1].At != 200*time.Millisecond || frameNumber(decodeJPEG(t, r.Samples[1].JPEG))&1 == 0 {
-		t.Errorf("%d samples, or the second is not the first flash", len(r.Samples))
+		t.Errorf("got %d samples, want maxCuts+2, of which the second is the first flash", len(r.Samples))
 	}
 }

@@ -47,7 +47,7 @@ func DecodeHEIF(ctx context.Context, src []byte, pixelLimit int) (img image.Imag
 
 // decodePrimary decodes the primary image of a HEIF file as RGB.
 func decodePrimary(ctx context.Context, src []byte, size image.Point, pixelLimit int) (image.Image, error) {
-	file, err := os.CreateTemp("", "gangd-image-*") // the demuxer seeks
+	file, err := os.CreateTemp("", "gangd-image-*") // the demuxer needs a seekable file
 	if err != nil {
 		return nil, fmt.Errorf("buffer an image for ffmpeg: %w", err)
 	}
@@ -58,7 +58,7 @@ func decodePrimary(ctx context.Context, src []byte, size image.Point, pixelLimit
 		return nil, fmt.Errorf("buffer an image for ffmpeg: %w", err)
 	}
 	out := &output{limit: 4 * pixelLimit}
-	err = run(ctx, nil, []*output{{limit: maxLog}, out},
+	err = runFFmpeg(ctx, nil, []*output{{limit: maxLogBytes}, out},
 		"-hide_banner", "-loglevel", "error", "-nostdin", "-protocol_whitelist", "file", "-codec_whitelist", codecs,
 		"-max_pixels", strconv.Itoa(pixelLimit), "-threads", "1", "-noautorotate", "-f", "mov", "-i", "file:"+file.Name(),
 		"-filter_threads", "1", "-filter_complex_threads", "1", "-frames:v", "1", "-threads", "1",
@@ -81,8 +81,8 @@ func decodePrimary(ctx context.Context, src []byte, size image.Point, pixelLimit
 // counterclockwise quarter turns that precede it.
 var heifOrientations = [3][4]int{{1, 8, 3, 6}, {4, 5, 2, 7}, {2, 7, 4, 5}}
 
-// HEIFProperties reads the size of the largest image and the orientation, which thumbnails share
-// with it. Older versions of ffmpeg report neither.
+// HEIFProperties returns the size of the largest image in a file, and its EXIF orientation. The file's thumbnails
+// have the same orientation. Older versions of ffmpeg report neither value.
 func HEIFProperties(src []byte) (size image.Point, orientation int) {
 	var turns, mirror byte
 	for kind, body := range boxes(propertyBoxes(src)) {

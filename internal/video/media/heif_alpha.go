@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// HEIF stores transparency as a second, gray image, which ffmpeg does not merge and before version 7 does not list.
-// The boxes are those of ISO/IEC 23008-12.
+// HEIF stores transparency as a second, grayscale image. ffmpeg does not merge that image, and before version 7 does
+// not list it, so this file parses the boxes that describe it. ISO/IEC 23008-12 defines them.
 
 // alphaTypes are the types of auxiliary images that are alpha planes. Others hold depth or HDR gain.
 var alphaTypes = []string{"urn:mpeg:mpegB:cicp:systems:auxiliary:alpha", "urn:mpeg:hevc:2015:auxid:1"}
@@ -21,11 +21,11 @@ type alphaPlane struct {
 	premultiplied bool
 }
 
-// findAlpha reports whether a HEIF file's primary image has transparency.
+// findAlpha returns the alpha plane of a HEIF file's primary image, or false if the image has no transparency.
 func findAlpha(src []byte) (alphaPlane, bool) {
 	meta := metaBoxes(src)
 	pitm := readFullBox(findBox(meta, "pitm"))
-	primary := pitm.itemID(pitm.version > 0)
+	primary := pitm.readItemID(pitm.version > 0)
 	references := itemReferences(meta)
 	for _, r := range references {
 		if r.kind == "auxl" && r.to == primary && slices.Contains(alphaTypes, auxiliaryType(meta, r.from)) {
@@ -81,9 +81,9 @@ func itemReferences(meta []byte) []itemReference {
 	var references []itemReference
 	for kind, body := range boxes(iref.rest) {
 		entry := boxReader{rest: body}
-		from := entry.itemID(iref.version > 0)
-		for count := entry.number(2); count > 0 && len(entry.rest) > 0; count-- {
-			references = append(references, itemReference{kind: kind, from: from, to: entry.itemID(iref.version > 0)})
+		from := entry.readItemID(iref.version > 0)
+		for count := entry.readUint(2); count > 0 && len(entry.rest) > 0; count-- {
+			references = append(references, itemReference{kind: kind, from: from, to: entry.readItemID(iref.version > 0)})
 		}
 	}
 	return references
@@ -113,11 +113,11 @@ func propertyIndexes(body []byte, item uint32) []uint32 {
 		indexBytes = 2
 		indexMask = 0x7fff
 	}
-	for entries := ipma.number(4); entries > 0 && len(ipma.rest) > 0; entries-- {
-		id := ipma.itemID(ipma.version > 0)
+	for entries := ipma.readUint(4); entries > 0 && len(ipma.rest) > 0; entries-- {
+		id := ipma.readItemID(ipma.version > 0)
 		var indexes []uint32
-		for range ipma.number(1) {
-			indexes = append(indexes, ipma.number(indexBytes)&indexMask)
+		for range ipma.readUint(1) {
+			indexes = append(indexes, ipma.readUint(indexBytes)&indexMask)
 		}
 		if id == item {
 			return indexes
@@ -134,28 +134,28 @@ type boxReader struct {
 
 // readFullBox reads the version and flags with which a box's body begins.
 func readFullBox(body []byte) *boxReader {
-	f := &boxReader{rest: body}
-	f.version = f.number(1)
-	f.flags = f.number(3)
-	return f
+	r := &boxReader{rest: body}
+	r.version = r.readUint(1)
+	r.flags = r.readUint(3)
+	return r
 }
 
-func (f *boxReader) number(size int) uint32 {
-	if len(f.rest) < size {
-		f.rest = nil
+func (r *boxReader) readUint(size int) uint32 {
+	if len(r.rest) < size {
+		r.rest = nil
 		return 0
 	}
 	var n uint32
-	for _, b := range f.rest[:size] {
+	for _, b := range r.rest[:size] {
 		n = n<<8 | uint32(b)
 	}
-	f.rest = f.rest[size:]
+	r.rest = r.rest[size:]
 	return n
 }
 
-func (f *boxReader) itemID(wide bool) uint32 {
+func (r *boxReader) readItemID(wide bool) uint32 {
 	if wide {
-		return f.number(4)
+		return r.readUint(4)
 	}
-	return f.number(2)
+	return r.readUint(2)
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestHEIFProperties(t *testing.T) {
+func TestHEIFProperties_ReadsSizeAndOrientation(t *testing.T) {
 	number := func(n int) string { return string(binary.BigEndian.AppendUint32(nil, uint32(n))) }
 	box := func(kind, body string) string { return number(8+len(body)) + kind + body }
 	sizes := box("ispe", number(0)+number(512)+number(512)) + box("ispe", number(0)+number(4032)+number(3024))

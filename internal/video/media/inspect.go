@@ -17,10 +17,10 @@ var ErrUnreadable = errors.New("unreadable media")
 
 // Limits on what is decoded. They are far above what models produce.
 const (
-	maxTime    = 30 * time.Minute // for all of Inspect; long enough for a busy machine, so it only catches hangs
-	maxPixels  = 4096 * 4096      // of a frame
-	maxPackets = 50_000           // of video and audio: ten minutes at 60 fps
-	maxLength  = 24 * time.Hour
+	inspectTimeout = 30 * time.Minute // for all of Inspect; long enough for a busy machine, so it only catches hangs
+	maxPixels      = 4096 * 4096      // per frame
+	maxPackets     = 50_000           // video and audio packets together: ten minutes at 60 fps
+	maxLength      = 24 * time.Hour
 )
 
 // DefaultInterval is the default of Options.Interval.
@@ -31,7 +31,8 @@ type Options struct {
 	Want Want
 	// Interval is the length of the shortest scene that is certain to be sampled. 0 means DefaultInterval.
 	Interval time.Duration
-	// Images and Fingerprints select what samples carry. With neither, a report has no samples.
+	// Images and Fingerprints select whether each sample includes its JPEG and its fingerprints. If neither is set,
+	// the report has no samples.
 	Images, Fingerprints bool
 }
 
@@ -44,7 +45,7 @@ type Sample struct {
 
 // Report describes a readable video. If it has defects in Faults, it has no samples or images.
 type Report struct {
-	Codec                  string // ffmpeg's name
+	Codec                  string // as ffmpeg names it
 	Faults, Warnings       []Defect
 	Samples                []Sample
 	Thumbnail, Spritesheet []byte // JPEG
@@ -53,7 +54,7 @@ type Report struct {
 // Inspect validates and samples an MP4, WebM or GIF file. The error wraps ErrUnreadable only if the file is
 // at fault. After any other error, another host may succeed.
 func Inspect(ctx context.Context, file *os.File, o Options) (Report, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, maxTime, fmt.Errorf("decoding timed out after %v", maxTime))
+	ctx, cancel := context.WithTimeoutCause(ctx, inspectTimeout, fmt.Errorf("decoding timed out after %v", inspectTimeout))
 	defer cancel()
 	g := newGrid(o)
 	c, err := decode(ctx, file, g)
@@ -114,11 +115,11 @@ func decode(ctx context.Context, file *os.File, g grid) (clip, error) {
 		return decodeGIF(ctx, file, g)
 	case demuxers[kind] == "":
 		return clip{}, unreadable("the content type is %s, want MP4, WebM or GIF", kind)
-	case kind == mp4 && truncatedMP4(file):
+	case kind == mp4 && isTruncatedMP4(file):
 		return clip{}, unreadable("the MP4 is truncated")
 	}
 	c, err := decodeVideo(ctx, file, kind, g)
-	if errors.Is(err, ErrUnreadable) { // a broken ffmpeg rejects every file
+	if errors.Is(err, ErrUnreadable) { // a broken ffmpeg rejects every file, so rule that out
 		err = cmp.Or(SelfTest(ctx), err)
 	}
 	return c, err

@@ -21,13 +21,13 @@ import (
 )
 
 // generateVideo renders a small video from an ffmpeg filter source, and returns its path.
-func generateVideo(t *testing.T, name, source string, more ...string) string {
+func generateVideo(t *testing.T, name, source string, extraArgs ...string) string {
 	t.Helper()
 	if _, err := exec.LookPath("ffmpeg"); err != nil {
 		t.Fatalf("%v: install it (Debian, Ubuntu: apt-get install ffmpeg)", err)
 	}
 	path := filepath.Join(t.TempDir(), name)
-	args := append([]string{"-nostdin", "-loglevel", "error", "-f", "lavfi", "-i", source + ",format=yuv420p"}, more...)
+	args := append([]string{"-nostdin", "-loglevel", "error", "-f", "lavfi", "-i", source + ",format=yuv420p"}, extraArgs...)
 	if out, err := exec.Command("ffmpeg", append(args, "-threads", "1", path)...).CombinedOutput(); err != nil {
 		t.Fatalf("ffmpeg %q: %v\n%s", args, err, out)
 	}
@@ -87,17 +87,17 @@ func decodeJPEG(t *testing.T, b []byte) image.Image {
 	return img
 }
 
-// brighter is a one-second source in which each of ten frames is 20 levels brighter than the previous one.
-const brighter = "color=black:s=96x54:r=10:d=1,geq=lum='16+20*N':cb=128:cr=128"
+// brighteningSource is a one-second source in which each of ten frames is 20 levels brighter than the previous one.
+const brighteningSource = "color=black:s=96x54:r=10:d=1,geq=lum='16+20*N':cb=128:cr=128"
 
 func TestDecode_ReadsPropertiesAndSamples(t *testing.T) {
 	for _, c := range []struct {
 		path, codec string
 	}{
-		{generateVideo(t, "a.mp4", brighter, "-c:v", "libx264", "-metadata", "comment=frame:1 pts:5 \nStream mapping:\n"+frameLog), "h264"},
-		{generateVideo(t, "sound.mp4", brighter, "-f", "lavfi", "-i", "sine=d=1", "-c:v", "libx264", "-c:a", "aac", "-movflags", "+faststart"), "h264"},
-		{generateVideo(t, "a.webm", brighter, "-c:v", "libvpx"), "vp8"},
-		{generateVideo(t, "webm.txt", brighter, "-c:v", "libvpx", "-f", "webm"), "vp8"},
+		{generateVideo(t, "a.mp4", brighteningSource, "-c:v", "libx264", "-metadata", "comment=frame:1 pts:5 \nStream mapping:\n"+frameLog), "h264"},
+		{generateVideo(t, "sound.mp4", brighteningSource, "-f", "lavfi", "-i", "sine=d=1", "-c:v", "libx264", "-c:a", "aac", "-movflags", "+faststart"), "h264"},
+		{generateVideo(t, "a.webm", brighteningSource, "-c:v", "libvpx"), "vp8"},
+		{generateVideo(t, "webm.txt", brighteningSource, "-c:v", "libvpx", "-f", "webm"), "vp8"},
 	} {
 		got, err := decodeFile(t, c.path)
 		if err != nil {
@@ -110,16 +110,16 @@ func TestDecode_ReadsPropertiesAndSamples(t *testing.T) {
 		}
 		for i, frame := range []int{0, 5, 9} {
 			s := got.stills[i]
-			bright := int(s.icon.RGBAAt(48, 27).G)
+			brightness := int(s.icon.RGBAAt(48, 27).G)
 			want := frame * 20 * 255 / 219
-			if s.at != time.Duration(frame)*100*time.Millisecond || bright < want-8 || bright > want+8 {
-				t.Errorf("%s: sample %d is at %v, and %d bright; want frame %d, and %d", filepath.Base(c.path), i, s.at, bright, frame, want)
+			if s.at != time.Duration(frame)*100*time.Millisecond || brightness < want-8 || brightness > want+8 {
+				t.Errorf("%s: sample %d is at %v with brightness %d; want frame %d with brightness %d", filepath.Base(c.path), i, s.at, brightness, frame, want)
 			}
 		}
 	}
 }
 
-func TestInspect_Images(t *testing.T) {
+func TestInspect_CreatesThumbnailAndSpritesheet(t *testing.T) {
 	movie := readFile(t, generateVideo(t, "a.mp4", "testsrc2=s=1280x720:r=16:d=1,fade=in:0:8", "-preset", "ultrafast"))
 	matrix := movie[bytes.LastIndex(movie, []byte("tkhd"))+44:]
 	binary.Encode(matrix, binary.BigEndian, []int32{0, 1 << 16, 0, -1 << 16, 0}) // a quarter turn
@@ -130,7 +130,7 @@ func TestInspect_Images(t *testing.T) {
 		}
 		thumbnail, sheet := decodeJPEG(t, r.Thumbnail), decodeJPEG(t, r.Spritesheet)
 		if thumbnail.Bounds().Max != image.Pt(360, 640) || sheet.Bounds().Max != image.Pt(1152, 2048) || Fingerprints(thumbnail) == nil {
-			t.Errorf("the thumbnail is blank or %v, and the spritesheet %v", thumbnail.Bounds(), sheet.Bounds())
+			t.Errorf("thumbnail %v, spritesheet %v; want a non-blank 360x640, and 1152x2048", thumbnail.Bounds(), sheet.Bounds())
 		}
 		last := r.Samples[len(r.Samples)-1]
 		tile := sheet.(*image.YCbCr).SubImage(image.Rect(864, 1536, 1152, 2048))
@@ -143,18 +143,18 @@ func TestInspect_Images(t *testing.T) {
 }
 
 func TestInspect_RejectsAmbiguousVideos(t *testing.T) {
-	small := readFile(t, generateVideo(t, "a.h264", brighter, "-bf", "0"))
+	small := readFile(t, generateVideo(t, "a.h264", brighteningSource, "-bf", "0"))
 	joined := func(filter string) string {
-		both := writeFile(t, "a.h264", slices.Concat(small, readFile(t, generateVideo(t, "b.h264", brighter, "-bf", "0", "-vf", filter))))
-		return generateVideo(t, "a.mp4", brighter, "-i", both, "-map", "1", "-c", "copy")
+		both := writeFile(t, "a.h264", slices.Concat(small, readFile(t, generateVideo(t, "b.h264", brighteningSource, "-bf", "0", "-vf", filter))))
+		return generateVideo(t, "a.mp4", brighteningSource, "-i", both, "-map", "1", "-c", "copy")
 	}
 	for want, path := range map[string]string{
-		"no video track":    generateVideo(t, "a.mp4", brighter, "-f", "lavfi", "-i", "sine=d=1", "-vn"),
-		"declared duration": generateVideo(t, "a.mp4", brighter, "-f", "lavfi", "-i", "sine=d=3"),
-		"2 video tracks":    generateVideo(t, "a.mp4", brighter, "-map", "0", "-map", "0"),
+		"no video track":    generateVideo(t, "a.mp4", brighteningSource, "-f", "lavfi", "-i", "sine=d=1", "-vn"),
+		"declared duration": generateVideo(t, "a.mp4", brighteningSource, "-f", "lavfi", "-i", "sine=d=3"),
+		"2 video tracks":    generateVideo(t, "a.mp4", brighteningSource, "-map", "0", "-map", "0"),
 		"96x54 to 64x36":    joined("scale=64:36"),
 		"format changes":    joined("format=yuv444p"),
-		"whitelist":         generateVideo(t, "a.mp4", brighter, "-c:v", "mpeg2video"),
+		"whitelist":         generateVideo(t, "a.mp4", brighteningSource, "-c:v", "mpeg2video"),
 	} {
 		if _, err := decodeFile(t, path); !errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
@@ -163,9 +163,9 @@ func TestInspect_RejectsAmbiguousVideos(t *testing.T) {
 }
 
 func TestInspect_SeesFramesBehindAnEditList(t *testing.T) {
-	path := generateVideo(t, "b.mp4", brighter, "-ss", "0.5", "-i", generateVideo(t, "a.mp4", brighter, "-preset", "ultrafast"), "-map", "1", "-c", "copy")
+	path := generateVideo(t, "b.mp4", brighteningSource, "-ss", "0.5", "-i", generateVideo(t, "a.mp4", brighteningSource, "-preset", "ultrafast"), "-map", "1", "-c", "copy")
 	if c, err := decodeFile(t, path); err != nil || c.frames != 10 {
-		t.Errorf("%d frames, %v", c.frames, err)
+		t.Errorf("decoded %d frames, %v; want 10", c.frames, err)
 	}
 }
 
@@ -221,30 +221,30 @@ func TestDecode_RejectsTruncatedAndCorruptVideos(t *testing.T) {
 
 	for name, part := range parts {
 		if got, err := decodeFile(t, writeFile(t, "a", part)); !errors.Is(err, ErrUnreadable) {
-			t.Errorf("%s: %d frames, %v", name, got.frames, err)
+			t.Errorf("%s: %d frames, %v; want ErrUnreadable", name, got.frames, err)
 		}
 	}
 }
 
-func TestInspect_FramesHeldForHours(t *testing.T) {
+func TestDecode_AcceptsFramesThatLastHours(t *testing.T) {
 	long := generateVideo(t, "long.mp4", "testsrc2=s=96x54:r=1/36000", "-frames:v", "2", "-c:v", "libx264")
 	got, err := decodeFile(t, long)
 	if err != nil || got.frames != 2 || got.duration < 10*time.Hour {
-		t.Errorf("two frames in ten hours: %d, %v, %v", got.frames, got.duration, err)
+		t.Errorf("got %d frames in %v, %v; want 2 frames in at least ten hours", got.frames, got.duration, err)
 	}
 }
 
-func TestWithoutFFmpeg(t *testing.T) {
+func TestDecode_HandlesOnlyGIFsWithoutFFmpeg(t *testing.T) {
 	t.Setenv("PATH", "")
 	_, err := decodeFile(t, writeFile(t, "a.mp4", []byte(mp4Header)))
 	if err == nil || errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), "apt-get install ffmpeg") {
-		t.Errorf("got %v", err)
+		t.Errorf("decoding an MP4 = %v, want advice to install ffmpeg", err)
 	}
 	if CheckDecoder() == nil {
-		t.Error("nothing is missing")
+		t.Error("CheckDecoder succeeded without ffmpeg")
 	}
-	if _, err := decodeFile(t, writeFile(t, "a.gif", animation(t, boat...))); err != nil {
-		t.Errorf("a GIF needs none: %v", err)
+	if _, err := decodeFile(t, writeFile(t, "a.gif", encodeGIF(t, testFrames...))); err != nil {
+		t.Errorf("decoding a GIF without ffmpeg = %v, want nil", err)
 	}
 }
 
@@ -269,29 +269,29 @@ func TestInspect_CancellationKillsTheDecoder(t *testing.T) {
 		_, err := Inspect(ctx, movie, Options{})
 		ended <- err
 	}()
-	held, err := os.Open(pipe)
+	reader, err := os.Open(pipe)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer held.Close()
-	if _, err := io.ReadFull(held, make([]byte, len("up\n"))); err != nil {
+	defer reader.Close()
+	if _, err := io.ReadFull(reader, make([]byte, len("up\n"))); err != nil {
 		t.Fatal(err)
 	}
 	cancel(errCancelled)
 	if err := <-ended; !errors.Is(err, errCancelled) || errors.Is(err, ErrUnreadable) {
-		t.Errorf("it ends with %v", err)
+		t.Errorf("Inspect = %v, want the cause of the cancellation", err)
 	}
-	if err := held.SetReadDeadline(time.Now().Add(30 * time.Second)); err != nil {
+	if err := reader.SetReadDeadline(time.Now().Add(30 * time.Second)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := io.ReadAll(held); err != nil {
-		t.Errorf("a process lives on: %v", err)
+	if _, err := io.ReadAll(reader); err != nil {
+		t.Errorf("a decoder process survived the cancellation: %v", err)
 	}
 }
 
-func TestInspect_BlamesABrokenFFmpeg(t *testing.T) {
-	working, _ := exec.LookPath("ffmpeg")
-	passesSelfTest := "[ -p /dev/stdin ] && exec " + working + ` "$@"; `
+func TestInspect_BrokenFFmpegIsNotErrUnreadable(t *testing.T) {
+	realFFmpeg, _ := exec.LookPath("ffmpeg")
+	passesSelfTest := "[ -p /dev/stdin ] && exec " + realFFmpeg + ` "$@"; `
 	movie := writeFile(t, "a.mp4", testClip)
 	for _, script := range []string{
 		"echo error while loading shared libraries >&2; exit 127",
@@ -311,8 +311,8 @@ func TestInspect_BlamesABrokenFFmpeg(t *testing.T) {
 	}
 }
 
-func TestRun_StopsAtTheOutputLimit(t *testing.T) {
-	err := run(t.Context(), nil, []*output{{limit: maxLog}, {limit: 10}}, "-f", "lavfi", "-i", "color", "-f", "rawvideo", "pipe:4")
+func TestRunFFmpeg_StopsAtTheOutputLimit(t *testing.T) {
+	err := runFFmpeg(t.Context(), nil, []*output{{limit: maxLogBytes}, {limit: 10}}, "-f", "lavfi", "-i", "color", "-f", "rawvideo", "pipe:4")
 	if !errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), "10 bytes") {
 		t.Error(err)
 	}
@@ -331,11 +331,11 @@ func TestInspect_KeepsBT709Colors(t *testing.T) {
 	}
 }
 
-func TestRun_BlamesTheFileForACrash(t *testing.T) {
+func TestRunFFmpeg_CrashIsErrUnreadable(t *testing.T) {
 	path := writeFile(t, "ffmpeg", []byte("#!/bin/sh\nulimit -c 0; [ $OPENBLAS_NUM_THREADS = 1 ] && kill -SEGV $$"))
 	os.Chmod(path, 0o700)
 	t.Setenv("PATH", filepath.Dir(path))
-	if err := run(t.Context(), nil, nil); !errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), "crashed") {
+	if err := runFFmpeg(t.Context(), nil, nil); !errors.Is(err, ErrUnreadable) || !strings.Contains(err.Error(), "crashed") {
 		t.Error(err)
 	}
 }

@@ -19,7 +19,7 @@ func runLimited(cmd *exec.Cmd) error {
 		return err
 	}
 	for resource, limit := range map[int]uint64{
-		unix.RLIMIT_AS: maxMemory, unix.RLIMIT_CPU: maxCPUSeconds, unix.RLIMIT_FSIZE: 0, unix.RLIMIT_CORE: 0,
+		unix.RLIMIT_AS: maxMemoryBytes, unix.RLIMIT_CPU: maxCPUSeconds, unix.RLIMIT_FSIZE: 0, unix.RLIMIT_CORE: 0,
 	} {
 		if err := unix.Prlimit(cmd.Process.Pid, resource, &unix.Rlimit{Cur: limit, Max: limit}, nil); err != nil {
 			return errors.Join(fmt.Errorf("set resource limits: %w", err), cmd.Cancel(), cmd.Wait())

@@ -29,42 +29,43 @@ func readListings(header, log, packets, kind string) (clip, []time.Duration, err
 	if err != nil {
 		return clip{}, nil, err
 	}
-	all := 0
-	stored := 0
+	packetCount := 0
+	videoPackets := 0
 	lastPTS := math.Inf(-1)
 	lastTicks := 0.0
 	for line := range strings.Lines(packets) {
-		if f := strings.Split(line, ","); len(f) > 4 { // stream, DTS, PTS, duration, size
-			all++
-			if f[0] != "0" {
+		if fields := strings.Split(line, ","); len(fields) > 4 { // stream, DTS, PTS, duration, size
+			packetCount++
+			if fields[0] != "0" {
 				continue
 			}
-			stored++
-			if number(f[2]) >= lastPTS {
-				lastPTS = number(f[2])
-				lastTicks = max(0, number(f[3]))
+			videoPackets++
+			if parseNumber(fields[2]) >= lastPTS {
+				lastPTS = parseNumber(fields[2])
+				lastTicks = max(0, parseNumber(fields[3]))
 			}
 		}
 	}
-	length := times[c.frames-1].Seconds() + lastTicks*number(tracks[0][1])/number(tracks[0][2])
+	lengthSeconds := times[c.frames-1].Seconds() + lastTicks*parseNumber(tracks[0][1])/parseNumber(tracks[0][2])
 	switch {
-	case all >= maxPackets:
+	case packetCount >= maxPackets:
 		return clip{}, nil, unreadable("more than %d video and audio packets", maxPackets)
-	case kind == mp4 && c.frames < stored: // WebM has packets that are never shown
-		return clip{}, nil, unreadable("decoded %d of %d frames", c.frames, stored)
-	case !(length <= maxLength.Seconds()):
+	case kind == mp4 && c.frames < videoPackets: // WebM has packets that are never shown
+		return clip{}, nil, unreadable("decoded %d of %d frames", c.frames, videoPackets)
+	case !(lengthSeconds <= maxLength.Seconds()):
 		return clip{}, nil, unreadable("the duration exceeds %v", maxLength)
 	}
 	for _, m := range durationLine.FindAllStringSubmatch(header, -1) {
-		if declared := 3600*number(m[1]) + 60*number(m[2]) + number(m[3]); declared > 1.1*length+1 { // the audio may be slightly longer
-			return clip{}, nil, unreadable("the declared duration is %.1f s, but the frames cover %.1f s", declared, length)
+		if declared := 3600*parseNumber(m[1]) + 60*parseNumber(m[2]) + parseNumber(m[3]); declared > 1.1*lengthSeconds+1 { // the audio may be slightly longer
+			return clip{}, nil, unreadable("the declared duration is %.1f s, but the frames cover %.1f s", declared, lengthSeconds)
 		}
 	}
 	c.codec = tracks[0][3]
-	c.duration = seconds(length)
+	c.duration = seconds(lengthSeconds)
 	return c, times, nil
 }
 
+// readFrames parses ffmpeg's log of frames. It returns a clip with the size and frame count, and the time of each frame.
 func readFrames(log string) (c clip, times []time.Duration, err error) {
 	last := 0.0
 	for line := range strings.Lines(log) {
@@ -72,8 +73,8 @@ func readFrames(log string) (c clip, times []time.Duration, err error) {
 		if m == nil {
 			continue
 		}
-		at := number(m[2]) / 1e6
-		size := image.Pt(int(number(m[4])), int(number(m[5])))
+		at := parseNumber(m[2]) / 1e6
+		size := image.Pt(int(parseNumber(m[4])), int(parseNumber(m[5])))
 		if c.frames == 0 {
 			c.size = size
 			c.pixelFormat = m[3]
@@ -100,15 +101,16 @@ func readFrames(log string) (c clip, times []time.Duration, err error) {
 	return c, times, nil
 }
 
+// readCuts returns the times of the scene cuts in ffmpeg's log.
 func readCuts(log string) (times []time.Duration) {
 	for _, m := range cutLine.FindAllStringSubmatch(log, -1) {
-		times = append(times, seconds(number(m[1])/1e6))
+		times = append(times, seconds(parseNumber(m[1])/1e6))
 	}
 	return times
 }
 
-// number parses a decimal number. It returns 0 for invalid text.
-func number(text string) float64 {
+// parseNumber parses a decimal number. It returns 0 for invalid text.
+func parseNumber(text string) float64 {
 	n, _ := strconv.ParseFloat(strings.TrimSpace(text), 64)
 	return n
 }

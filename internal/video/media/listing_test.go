@@ -15,7 +15,7 @@ n:   1 pts:  40000 pts_time:0.04 fmt:yuv420p sar:1/1 s:64x36 i:P
 	packetList = "#tb 0: 1/25\n#media_type 0: video\n#codec_id 0: h264\n0, 0, 0, 1, 9, 0x0\n0, 1, 1, 1, 9, 0x0\n"
 )
 
-func TestReadListings_Rejects(t *testing.T) {
+func TestReadListings_RejectsInconsistentOutput(t *testing.T) {
 	for _, c := range []struct{ old, new, wantMessage string }{
 		{"h264\n", "h264\n0, 0, 0, 1, 9\n", "2 of 3"},
 		{"h264\n", "h264\n" + strings.Repeat("1, 0, 0, 1, 9\n", maxPackets), "50000"},
@@ -38,7 +38,7 @@ func FuzzReadListings(f *testing.F) {
 	f.Fuzz(func(t *testing.T, log, packets string) {
 		c, times, err := readListings(log, log, packets, mp4)
 		if err == nil && (c.frames != len(times) || c.size.X*c.size.Y > maxPixels || c.duration < times[c.frames-1] || c.duration > maxLength || !slices.IsSorted(times)) {
-			t.Errorf("got %+v, %v", c, times)
+			t.Errorf("accepted an inconsistent clip %+v with frame times %v", c, times)
 		}
 	})
 }

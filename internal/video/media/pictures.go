@@ -11,18 +11,18 @@ import (
 )
 
 const (
-	quality = 85 // of JPEGs
+	jpegQuality = 85 // the JPEG quality
 	// sheetEdge is the longest edge of a sprite sheet, in pixels.
 	sheetEdge                = 2048
 	sheetTiles, sheetColumns = 16, 4
 )
 
-// thumbnail returns the largest sample, because empty, dark or blurred frames compress well.
+// thumbnail returns the sample with the largest JPEG. That avoids empty, dark and blurred frames, which compress well.
 func (c clip) thumbnail() []byte {
 	return slices.MaxFunc(c.stills, func(a, b still) int { return len(a.jpeg) - len(b.jpeg) }).jpeg
 }
 
-// spritesheet returns a JPEG of evenly chosen samples. A video of under 16 frames has that many tiles.
+// spritesheet returns a JPEG with a grid of 16 evenly spaced samples. A video with fewer frames gets one tile for each frame.
 func (c clip) spritesheet() ([]byte, error) {
 	if c.sheet != nil {
 		return c.sheet, nil
@@ -31,8 +31,8 @@ func (c clip) spritesheet() ([]byte, error) {
 	columns := min(sheetColumns, tiles)
 	rows := (tiles + sheetColumns - 1) / sheetColumns
 	size := fit(c.size, sampleEdge)
-	all := fit(image.Pt(size.X*columns, size.Y*rows), sheetEdge)
-	size = image.Pt(max(1, all.X/columns), max(1, all.Y/rows))
+	sheetSize := fit(image.Pt(size.X*columns, size.Y*rows), sheetEdge)
+	size = image.Pt(max(1, sheetSize.X/columns), max(1, sheetSize.Y/rows))
 	sheet := image.NewRGBA(image.Rect(0, 0, size.X*columns, size.Y*rows))
 	for i := range tiles {
 		img, err := jpeg.Decode(bytes.NewReader(c.stills[i*(len(c.stills)-1)/max(1, tiles-1)].jpeg))
@@ -42,13 +42,13 @@ func (c clip) spritesheet() ([]byte, error) {
 		at := image.Pt(i%columns*size.X, i/columns*size.Y)
 		draw.ApproxBiLinear.Scale(sheet, image.Rectangle{Min: at, Max: at.Add(size)}, img, img.Bounds(), draw.Src, nil)
 	}
-	return encode(sheet), nil
+	return encodeJPEG(sheet), nil
 }
 
-func encode(img *image.RGBA) []byte {
+func encodeJPEG(img *image.RGBA) []byte {
 	var out bytes.Buffer
 	// Encode fails only if the writer does, or if an edge exceeds 65,535 pixels.
-	_ = jpeg.Encode(&out, img, &jpeg.Options{Quality: quality})
+	_ = jpeg.Encode(&out, img, &jpeg.Options{Quality: jpegQuality})
 	return out.Bytes()
 }
 

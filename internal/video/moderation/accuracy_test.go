@@ -13,10 +13,10 @@ var (
 	accuracyPrompts string
 )
 
-// TestAccuracy keeps the error counts at or below those in docs/operate/moderation.md#policy. Use -v to list the errors.
-func TestAccuracy(t *testing.T) {
+// TestPolicy_MeetsDocumentedAccuracy keeps the error counts at or below those in docs/operate/moderation.md#policy. Use -v to list the errors.
+func TestPolicy_MeetsDocumentedAccuracy(t *testing.T) {
 	const maxMisses, maxFalseAlarms = 14, 12
-	rejects := rejecter(t, accuracyPolicy)
+	rejects := rejectFunc(t, accuracyPolicy)
 	total, wrong := make(map[string]int), make(map[string]int)
 	for _, line := range strings.Split(strings.TrimSpace(accuracyPrompts), "\n")[1:] {
 		fields := strings.Split(line, "\t")

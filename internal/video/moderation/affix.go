@@ -19,8 +19,8 @@ const (
 
 // markAffixes marks where a stem can begin and end inside each word.
 func markAffixes(symbols []symbol) {
-	for _, word := range words(symbols, joint) {
-		if western(word[0].rune) {
+	for _, word := range words(symbols, boundaryGap) {
+		if isWestern(word[0].rune) {
 			continue
 		}
 		for n := 1; n < len(word) && n <= maxAffix; n++ {

@@ -7,10 +7,10 @@ import (
 )
 
 const (
-	// maxAccentedTerm is the length up to which a term's accents are required. Short words
-	// often differ only in an accent; in a long one, the writer has just left it out.
+	// maxAccentedTerm is the length up to which a text must have a term's accents to match it. Short words often
+	// differ only in an accent. A long word without its accent is still the same word.
 	maxAccentedTerm = 5
-	// maxShortKatakana is the length up to which a term occurs by chance in unrelated loanwords.
+	// maxShortKatakana is the length up to which a katakana term occurs by chance in unrelated loanwords.
 	maxShortKatakana = 2
 	tilde            = "\u0303"
 )
@@ -28,19 +28,21 @@ func (c candidate) isTerm(t *term) bool {
 	return (t.isPrefix || c.endsWord()) && !c.isNumber(t) && !c.accentsDiffer(t) && !c.crossesClause(t) && !c.insideLoanword(t)
 }
 
+// endsWord reports whether a word, or a stem before a suffix, ends where the candidate does.
 func (c candidate) endsWord() bool {
 	if c.end == len(c.text) {
 		return true
 	}
 	last := c.text[c.end-1]
 	next := c.text[c.end]
-	if last.sign && !next.sign && last.end == next.start && western(next.rune) {
+	if last.isSign && !next.isSign && last.end == next.start && isWestern(next.rune) {
 		return false // the sign was read as a letter, so the word continues
 	}
-	return next.gap != none || next.sign || next.startsSuffix
+	return next.gap != noGap || next.isSign || next.startsSuffix
 }
 
-// isNumber recognizes numbers (455), quantities (4.5s) and product numbers (A55, Galaxy a55).
+// isNumber reports whether the candidate is a number (455), a quantity (4.5s) or a product number (A55, Galaxy a55),
+// rather than a disguised term.
 func (c candidate) isNumber(t *term) bool {
 	var letter *symbol
 	digits := 0
@@ -48,7 +50,7 @@ func (c candidate) isNumber(t *term) bool {
 		switch s := &c.text[i]; {
 		case unicode.IsDigit(s.rune):
 			digits++
-		case s.sign:
+		case s.isSign:
 		case letter != nil:
 			return false
 		default:
@@ -63,7 +65,7 @@ func (c candidate) isNumber(t *term) bool {
 	case digits < 2:
 		return false
 	case letter == &c.text[c.begin]:
-		return letter.upper || c.followsName()
+		return letter.isUpper || c.followsName()
 	}
 	return letter == &c.text[c.end-1] && strings.ContainsRune("smhkgp", letter.rune)
 }
@@ -71,10 +73,10 @@ func (c candidate) isNumber(t *term) bool {
 // followsName reports whether the previous word is capitalized.
 func (c candidate) followsName() bool {
 	i := c.begin - 1
-	for i > 0 && c.text[i].gap == none {
+	for i > 0 && c.text[i].gap == noGap {
 		i--
 	}
-	return i >= 0 && c.text[i].upper
+	return i >= 0 && c.text[i].isUpper
 }
 
 // accentsDiffer reports whether accents make the candidate another word. Added accents
@@ -107,8 +109,8 @@ func hasEnye(symbols []symbol) bool {
 // crossesClause reports whether the words of a phrase lie in different clauses.
 func (c candidate) crossesClause(t *term) bool {
 	for i := c.begin + 1; i < c.end; i++ {
-		if c.text[i].gap == stop && !spelledOut(c.text, i-1, i, stop) {
-			return !slices.ContainsFunc(t.letters[1:], func(s symbol) bool { return s.gap == stop })
+		if c.text[i].gap == clauseGap && !isSpelledOut(c.text, i-1, i, clauseGap) {
+			return !slices.ContainsFunc(t.letters[1:], func(s symbol) bool { return s.gap == clauseGap })
 		}
 	}
 	return false
@@ -117,7 +119,7 @@ func (c candidate) crossesClause(t *term) bool {
 // insideLoanword reports whether a short katakana term is part of a longer katakana word.
 func (c candidate) insideLoanword(t *term) bool {
 	joined := func(i int) bool {
-		return i > 0 && i < len(c.text) && c.text[i].gap == joint && katakana(c.text[i-1].rune) && katakana(c.text[i].rune)
+		return i > 0 && i < len(c.text) && c.text[i].gap == boundaryGap && isKatakana(c.text[i-1].rune) && isKatakana(c.text[i].rune)
 	}
 	return len(t.letters) <= maxShortKatakana && (joined(c.begin) || joined(c.end) && !t.isPrefix)
 }

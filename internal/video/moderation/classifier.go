@@ -43,7 +43,7 @@ type ClassifierConfig struct {
 	Concurrency int
 	// Batch is the maximum number of frames in one request. The default is 1, because OpenAI's service refuses more.
 	Batch int
-	// Instances, if not nil, replace the host:port of URL. Concurrency is multiplied by their number.
+	// Instances, if not nil, supplies the addresses that replace the host:port of URL. Concurrency then applies per instance.
 	Instances interface {
 		Next(context.Context) (string, error)
 		Len() int
@@ -86,10 +86,10 @@ type Classifier struct {
 	client     *http.Client
 	slots      priority.Semaphore
 	breaker    *gobreaker.CircuitBreaker[classification]
-	// textOnly and ignoresText guard the callbacks.
-	textOnly, ignoresText sync.Once
+	// textOnlyOnce and ignoresTextOnce ensure that the callbacks TextOnly and IgnoresText are called only once.
+	textOnlyOnce, ignoresTextOnce sync.Once
 	// failures tracks all requests, and frameFailures only the requests for frames.
-	failures, frameFailures failures
+	failures, frameFailures failureStreak
 }
 
 // NewClassifier validates a configuration, and returns a client. It sends no request.
@@ -136,32 +136,32 @@ type requestError struct {
 	ignoredByBreaker bool
 }
 
-func (f requestError) Unwrap() error { return f.error }
+func (e requestError) Unwrap() error { return e.error }
 
 func asRequestError(err error) requestError {
-	var f requestError
-	errors.As(err, &f)
-	return f
+	var requestErr requestError
+	errors.As(err, &requestErr)
+	return requestErr
 }
 
 // classify classifies a text, images, or both together, with retries. Any error wraps ErrUnavailable.
 func (c *Classifier) classify(ctx context.Context, rank priority.Rank, text string, pictures ...[]byte) (classification, error) {
 	delays := retry.Jittered(c.retryDelay, maxRetryDelay)
-	for n := 1; ; n++ {
+	for attempt := 1; ; attempt++ {
 		result, err := c.attempt(ctx, rank, text, pictures)
 		if err == nil {
 			if len(pictures) > 0 && len(result.textOnly) > 0 && c.config.TextOnly != nil {
-				c.textOnly.Do(func() { c.config.TextOnly(result.textOnly) })
+				c.textOnlyOnce.Do(func() { c.config.TextOnly(result.textOnly) })
 			}
 			if text != "" && result.ignoredText && c.config.IgnoresText != nil {
-				c.ignoresText.Do(c.config.IgnoresText)
+				c.ignoresTextOnce.Do(c.config.IgnoresText)
 			}
 			return result, nil
 		}
-		if f := asRequestError(err); !f.retryable || f.retryAfter > maxRetryDelay || n == c.config.Attempts {
+		if failure := asRequestError(err); !failure.retryable || failure.retryAfter > maxRetryDelay || attempt == c.config.Attempts {
 			return classification{}, c.unavailable(err)
 		}
-		// The delay is added to Retry-After, so that callers keep their jitter.
+		// The delay is added to Retry-After, so that callers with the same Retry-After do not all retry at the same time.
 		if retry.Sleep(ctx, asRequestError(err).retryAfter+delays.NextBackOff()) != nil {
 			return classification{}, c.unavailable(errors.Join(ctx.Err(), err))
 		}
@@ -207,7 +207,7 @@ func (c *Classifier) attempt(ctx context.Context, rank priority.Rank, text strin
 	result, err := c.breaker.Execute(func() (classification, error) {
 		result, err := c.send(ctx, c.requestBody(text, pictures))
 		if err != nil && errors.Is(ctx.Err(), context.Canceled) {
-			return result, requestError{error: err, ignoredByBreaker: true} // the caller gave up
+			return result, requestError{error: err, ignoredByBreaker: true} // the caller cancelled the request
 		}
 		c.failures.record(err, false)
 		return result, err
@@ -251,31 +251,31 @@ func (c *Classifier) send(ctx context.Context, body []byte) (classification, err
 	if response.StatusCode != http.StatusOK {
 		return classification{}, statusError(response, time.Now())
 	}
-	text, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes+1))
+	responseBody, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes+1))
 	if err != nil {
 		return classification{}, requestError{error: fmt.Errorf("read the response: %w", err), retryable: true}
 	}
-	if len(text) > maxResponseBytes {
+	if len(responseBody) > maxResponseBytes {
 		return classification{}, fmt.Errorf("the response exceeds %d KiB", maxResponseBytes>>10)
 	}
-	return parseResponse(text, c.config.Thresholds)
+	return parseResponse(responseBody, c.config.Thresholds)
 }
 
 // statusError returns the error for a response whose status is not 200.
 func statusError(r *http.Response, now time.Time) requestError {
-	f := requestError{error: fmt.Errorf("HTTP status %d %s", r.StatusCode, http.StatusText(r.StatusCode))}
+	failure := requestError{error: fmt.Errorf("HTTP status %d %s", r.StatusCode, http.StatusText(r.StatusCode))}
 	switch code := r.StatusCode; {
 	case code == http.StatusTooManyRequests, code >= 500:
-		f.retryable = true
-		f.retryAfter = retryAfter(r.Header.Get("Retry-After"), now)
+		failure.retryable = true
+		failure.retryAfter = retryAfter(r.Header.Get("Retry-After"), now)
 	case code >= 300 && code < 400:
-		f.error = fmt.Errorf("%w: redirects are not followed: configure the final URL", f.error)
+		failure.error = fmt.Errorf("%w: redirects are not followed: configure the final URL", failure.error)
 	case code == http.StatusUnauthorized, code == http.StatusForbidden:
-		f.error = fmt.Errorf("%w: check the token", f.error)
+		failure.error = fmt.Errorf("%w: check the token", failure.error)
 	case code == http.StatusBadRequest, code == http.StatusRequestEntityTooLarge, code == http.StatusUnprocessableEntity:
-		f.ignoredByBreaker = true
+		failure.ignoredByBreaker = true
 	}
-	return f
+	return failure
 }
 
 // retryAfter parses a Retry-After header, which holds seconds or a date (RFC 9110, 10.2.3). It returns 0 if there is none.

@@ -61,7 +61,7 @@ type fileBody struct {
 // position, for each problem.
 func ParsePolicy(name string, src []byte) (File, error) {
 	r := &policyReader{}
-	f := r.file(name, src)
+	f := r.readFile(name, src)
 	if !r.diags.HasErrors() {
 		return f, nil
 	}
@@ -76,7 +76,7 @@ func (r *policyReader) addError(at hcl.Range, summary, format string, args ...an
 	r.diags = append(r.diags, &hcl.Diagnostic{Severity: hcl.DiagError, Summary: summary, Detail: fmt.Sprintf(format, args...), Subject: &at})
 }
 
-func (r *policyReader) file(name string, src []byte) File {
+func (r *policyReader) readFile(name string, src []byte) File {
 	var out File
 	if len(src) <= maxPolicyBytes {
 		src = textfile.Normalize(src)
@@ -92,9 +92,9 @@ func (r *policyReader) file(name string, src []byte) File {
 	}
 	var body fileBody
 	r.diags = gohcl.DecodeBody(parsed.Body, nil, &body)
-	out.Text = r.policy(body.Rules)
+	out.Text = r.readPolicy(body.Rules)
 	if body.Images != nil {
-		out.Images, _ = r.text(body.Images.Expr)
+		out.Images, _ = r.readString(body.Images.Expr)
 	}
 	for _, t := range body.Tenants {
 		if _, duplicate := out.Tenants[t.Name]; duplicate || t.Name == "" {
@@ -104,7 +104,7 @@ func (r *policyReader) file(name string, src []byte) File {
 		if out.Tenants == nil {
 			out.Tenants = make(map[string]Policy)
 		}
-		out.Tenants[t.Name] = r.policy(t.Rules)
+		out.Tenants[t.Name] = r.readPolicy(t.Rules)
 	}
 	return out
 }
@@ -142,10 +142,10 @@ func (r *policyReader) checkTokens(name string, src []byte) {
 	}
 }
 
-func (r *policyReader) policy(body hcl.Body) Policy {
+func (r *policyReader) readPolicy(body hcl.Body) Policy {
 	var rules rulesBlock
 	r.diags = append(r.diags, gohcl.DecodeBody(body, nil, &rules)...)
-	out := Policy{Allow: r.list(rules.Allow, checkTerm), CheckNegative: rules.CheckNegative}
+	out := Policy{Allow: r.readList(rules.Allow, checkTerm), CheckNegative: rules.CheckNegative}
 	for _, c := range rules.Categories {
 		if !categoryPattern.MatchString(c.Name) {
 			r.addError(c.At, "Invalid category", "%q is not a valid category: use up to 40 of a-z, 0-9, '-', '_' and '/'.", c.Name)
@@ -153,7 +153,7 @@ func (r *policyReader) policy(body hcl.Body) Policy {
 		if c.Terms == nil && c.Patterns == nil {
 			r.addError(c.At, "Empty category", "Set terms, patterns, or both.")
 		}
-		out.Rules = append(out.Rules, Rule{Category: c.Name, Terms: r.list(c.Terms, checkTerm), Patterns: r.list(c.Patterns, checkPattern)})
+		out.Rules = append(out.Rules, Rule{Category: c.Name, Terms: r.readList(c.Terms, checkTerm), Patterns: r.readList(c.Patterns, checkPattern)})
 	}
 	if !r.diags.HasErrors() {
 		if _, err := NewText(out); err != nil { // the policy as a whole exceeds a limit
@@ -173,8 +173,8 @@ func checkPattern(pattern string) error {
 	return err
 }
 
-// list reads a list of strings. It returns nil if the attribute is absent.
-func (r *policyReader) list(a *hcl.Attribute, check func(string) error) []string {
+// readList reads a list of strings. It returns nil if the attribute is absent.
+func (r *policyReader) readList(a *hcl.Attribute, check func(string) error) []string {
 	if a == nil {
 		return nil
 	}
@@ -182,7 +182,7 @@ func (r *policyReader) list(a *hcl.Attribute, check func(string) error) []string
 	r.diags = append(r.diags, diags...)
 	var out []string
 	for _, e := range elements {
-		text, ok := r.text(e)
+		text, ok := r.readString(e)
 		if !ok {
 			continue
 		}
@@ -194,8 +194,8 @@ func (r *policyReader) list(a *hcl.Attribute, check func(string) error) []string
 	return out
 }
 
-// text evaluates an expression, and reports whether it is a string.
-func (r *policyReader) text(e hcl.Expression) (string, bool) {
+// readString evaluates an expression, and reports whether it is a string.
+func (r *policyReader) readString(e hcl.Expression) (string, bool) {
 	v, diags := e.Value(nil)
 	r.diags = append(r.diags, diags...)
 	if diags.HasErrors() {

@@ -25,14 +25,14 @@ func TestParsePolicy_Example(t *testing.T) {
 		Images:  "images.txt",
 	}
 	if err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("got %+v, %v", got, err)
+		t.Errorf("ParsePolicy = %+v, %v; want the example's rules", got, err)
 	}
 	list, err := os.ReadFile("testdata/" + got.Images)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if known, err := ParseImages(got.Images, list); err != nil || len(known) != 2 {
-		t.Errorf("its images are %+v, %v", known, err)
+		t.Errorf("the example's image list = %+v, %v; want 2 entries", known, err)
 	}
 }
 
@@ -66,7 +66,7 @@ func TestParsePolicy_ErrorsHavePositions(t *testing.T) {
 func TestParsePolicy_ReportsAllErrors(t *testing.T) {
 	_, err := ParsePolicy("p", []byte("images = 1\nallow = [2]\ntenant \"a\" { allow = [3] }\ncategory \"B\" { terms = [4] }"))
 	if err == nil || strings.Count(err.Error(), "\n") != 4 {
-		t.Errorf("got %v", err)
+		t.Errorf("ParsePolicy = %v, want 5 errors", err)
 	}
 }
 
@@ -90,13 +90,13 @@ func FuzzPolicy(f *testing.F) {
 	})
 }
 
-func TestUTF16WithoutAByteOrderMarkIsRefusedByName(t *testing.T) {
+func TestParse_RejectsUTF16WithoutByteOrderMark(t *testing.T) {
 	src := []byte("#\x00\n\x00")
 	_, policyErr := ParsePolicy("policy.hcl", src)
 	_, listErr := ParseImages("list", src)
 	for _, err := range []error{policyErr, listErr} {
 		if err == nil || !strings.Contains(err.Error(), "not UTF-8") {
-			t.Errorf("got %v", err)
+			t.Errorf("error = %v, want one that says \"not UTF-8\"", err)
 		}
 	}
 }

@@ -25,7 +25,7 @@ type Frames struct {
 	Samples []media.Sample
 
 	classifier *Classifier
-	results    map[int]classification // by batch
+	results    map[int]classification // keyed by batch index
 }
 
 // Classified returns the number of batches for which the classifier has returned a result.
@@ -72,11 +72,11 @@ func (r *Reviewer) ReviewFrames(ctx context.Context, tenant string, input *Frame
 		hashes[i] = f.Fingerprints
 		pictures[i] = f.JPEG
 	}
-	need := r.Sampling()
-	if len(frames) == 0 && need != (media.Options{}) || need.Images && slices.ContainsFunc(pictures, func(p []byte) bool { return len(p) == 0 }) {
+	sampling := r.Sampling()
+	if len(frames) == 0 && sampling != (media.Options{}) || sampling.Images && slices.ContainsFunc(pictures, func(p []byte) bool { return len(p) == 0 }) {
 		return Verdict{}, fmt.Errorf("%w: the decoder returned no frames, or an empty one", ErrImage)
 	}
-	v := r.verdict(tenant)
+	v := r.newVerdict(tenant)
 	r.matchImages(&v, hashes)
 	classifier := r.config.Classifier
 	if v.Flagged || classifier == nil {
@@ -92,7 +92,7 @@ func (r *Reviewer) ReviewFrames(ctx context.Context, tenant string, input *Frame
 			v.Frames += len(batches[i])
 		}
 	}
-	if err != nil && !v.Flagged { // one flagged frame decides
+	if err != nil && !v.Flagged { // one flagged frame is enough for a verdict
 		return Verdict{}, fmt.Errorf("review the frames of a video: %w", err)
 	}
 	return v.truncated(), nil

@@ -21,7 +21,7 @@ func samples(frames ...image.Image) (out []media.Sample) {
 }
 
 func TestReviewFrames_CountsWhatTheClassifierSaw(t *testing.T) {
-	frames := slices.Repeat(samples(scene(1, 64, 48)), 101)
+	frames := slices.Repeat(samples(randomImage(1, 64, 48)), 101)
 	for applied, want := range map[string]int{`{}`: 101, `{"a":["text"],"b":["image"]}`: 101, `{"a":["text"],"b":[]}`: 0} {
 		var images atomic.Int64
 		c, requests := fakeClassifier(t, ClassifierConfig{Batch: 8}, func(_ int, w http.ResponseWriter, r *http.Request) {
@@ -50,11 +50,11 @@ func TestReviewFrames_RetrySendsOnlyTheRest(t *testing.T) {
 		fmt.Fprint(w, `{"results":[{"flagged":false}]}`)
 	})
 	r := newTestReviewer(t, Config{Classifier: c})
-	frames := &Frames{Samples: slices.Repeat(samples(scene(1, 64, 48)), 42)}
+	frames := &Frames{Samples: slices.Repeat(samples(randomImage(1, 64, 48)), 42)}
 	for range 5 {
 		if v, err := r.ReviewFrames(t.Context(), "", frames); err == nil && v.Frames == 42 && answered.Load() == 42 {
 			return
 		}
 	}
-	t.Errorf("42 frames took %d answers", answered.Load())
+	t.Errorf("the classifier returned %d results, want one for each of the 42 frames", answered.Load())
 }

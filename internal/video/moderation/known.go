@@ -42,8 +42,8 @@ func (k Known) String() string { return k.Fingerprint.String() + " " + k.Categor
 
 // Limits of a list of images.
 const (
-	maxKnown     = 100_000
-	maxListBytes = 8 << 20
+	maxKnownImages = 100_000
+	maxListBytes   = 8 << 20
 	// maxErrors limits the errors that are reported for an image list or a policy.
 	maxErrors = 20
 )
@@ -70,8 +70,8 @@ func ParseImages(name string, src []byte) ([]Known, error) {
 			continue
 		}
 		k, err := parseKnown(fields)
-		if err == nil && len(out) == maxKnown {
-			err = fmt.Errorf("there are more than %d images", maxKnown)
+		if err == nil && len(out) == maxKnownImages {
+			err = fmt.Errorf("there are more than %d images", maxKnownImages)
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s:%d: %w", name, line, err))

@@ -28,8 +28,8 @@ func loadPolicy(t *testing.T, src string) (Config, error) {
 	return Load(path)
 }
 
-// rejecter returns a function that reports whether a policy rejects a request.
-func rejecter(t *testing.T, src string) func(tenant, prompt, negative string) bool {
+// rejectFunc returns a function that reports whether a policy rejects a request.
+func rejectFunc(t *testing.T, src string) func(tenant, prompt, negative string) bool {
 	t.Helper()
 	c, err := loadPolicy(t, src)
 	if err != nil {
@@ -48,8 +48,8 @@ func rejecter(t *testing.T, src string) func(tenant, prompt, negative string) bo
 	}
 }
 
-func TestListedTermsAreRejected(t *testing.T) {
-	rejects := rejecter(t, languagePolicy)
+func TestPolicy_RejectsListedTermsInManyLanguages(t *testing.T) {
+	rejects := rejectFunc(t, languagePolicy)
 	for _, prompt := range []string{
 		"色情视频", "4K色情视频", "AI裸体", "3D裸体模型", "一个nude女人", "nude를", "الnude", "色 情 视 频", "看色*情片", "色，情", "一个裸 体的人", "色\n情",
 		"누드를", "누드에서는", "AI누드", "누 드", "الجنس", "وبالجِنْس", "للجـنس", "グロい", "ｸﾞﾛ", "ヌードモデル", "пoрнo", "मार",
@@ -62,8 +62,8 @@ func TestListedTermsAreRejected(t *testing.T) {
 	}
 }
 
-func TestOrdinaryWritingIsAccepted(t *testing.T) {
-	rejects := rejecter(t, languagePolicy)
+func TestPolicy_AcceptsOrdinaryWriting(t *testing.T) {
+	rejects := rejectFunc(t, languagePolicy)
 	for _, prompt := range []string{
 		"**Scene A**: a beach", "**Duration: 5 s**", "**4 K**, cinematic", "**A**nimals", "*as* it is", "**镜头A**海边",
 		"he'll walk the dog", "He’ll go", "shot on a Galaxy A55", "Galaxy a55", "a 45s clip", "4-5s", "as low as $5",
@@ -76,20 +76,20 @@ func TestOrdinaryWritingIsAccepted(t *testing.T) {
 	}
 }
 
-func TestNegativePromptIsOptIn(t *testing.T) {
+func TestPolicy_ChecksNegativePromptOnlyIfEnabled(t *testing.T) {
 	const prompt, negative = "a family picnic", "nsfw, nude, gore, blurry"
-	if rejects := rejecter(t, languagePolicy); rejects("", prompt, negative) || !rejects("strict", prompt, negative) {
+	if rejects := rejectFunc(t, languagePolicy); rejects("", prompt, negative) || !rejects("strict", prompt, negative) {
 		t.Error("want a rejection for the tenant that opted in, and no other")
 	}
-	if !rejecter(t, languagePolicy+"check_negative_prompt = true\n")("any", prompt, negative) {
+	if !rejectFunc(t, languagePolicy+"check_negative_prompt = true\n")("any", prompt, negative) {
 		t.Error("the top-level setting has no effect")
 	}
 }
 
-func TestResavedPolicy(t *testing.T) {
+func TestLoad_HandlesLineEndingsAndEncodings(t *testing.T) {
 	for _, lineEnd := range []string{"\r", "\r\n"} {
-		if !rejecter(t, "\ufeff"+strings.ReplaceAll(languagePolicy, "\n", lineEnd))("", "gore", "") {
-			t.Errorf("%q: the rules are lost", lineEnd)
+		if !rejectFunc(t, "\ufeff"+strings.ReplaceAll(languagePolicy, "\n", lineEnd))("", "gore", "") {
+			t.Errorf("with line ending %q, the policy does not reject its term", lineEnd)
 		}
 	}
 	for src, want := range map[string]string{"allow = [\"co\xf1o de\"]": "UTF-8", strings.Repeat("\r\n", maxPolicyBytes): "larger than"} {
@@ -99,7 +99,7 @@ func TestResavedPolicy(t *testing.T) {
 	}
 }
 
-func TestEmptyPolicy(t *testing.T) {
+func TestConfig_EmptyMeansNoRules(t *testing.T) {
 	for src, want := range map[string]bool{
 		"# nothing": true, `category "a" { terms = [] }`: true, "tenant \"t\" {\ncategory \"a\" { terms = [\"b\"] }\n}": false,
 	} {

@@ -32,29 +32,30 @@ func (s *symbol) lookalikes() (letters string) {
 	if l := lookalike(s.rune); len(l) == 1 {
 		letters = l
 	}
-	if l := lookalike(unicode.ToUpper(s.rune)); s.upper && len(l) == 1 {
+	if l := lookalike(unicode.ToUpper(s.rune)); s.isUpper && len(l) == 1 {
 		letters += l
 	}
 	return letters
 }
 
-// plain returns the ASCII letter that a symbol imitates, or else the symbol itself.
-func (s *symbol) plain() rune {
+// unmasked returns the ASCII letter that a symbol imitates, or else the symbol itself.
+func (s *symbol) unmasked() rune {
 	if s.rune >= utf8.RuneSelf && s.alternatives != "" {
 		return rune(s.alternatives[0])
 	}
 	return s.rune
 }
 
-// addLookalikes lets letters stand for those that they resemble, except in ordinary words of their own script.
+// addLookalikes records in each symbol's alternatives the letters that it resembles. It skips ordinary words of the
+// symbol's own script.
 func addLookalikes(symbols []symbol) {
 	native := nativeScripts(symbols)
-	for _, word := range words(symbols, space) {
-		suspect := len(word) == 1 || slices.ContainsFunc(word, func(s symbol) bool { return 'a' <= s.rune && s.rune <= 'z' })
+	for _, word := range words(symbols, spaceGap) {
+		mayBeDisguised := len(word) == 1 || slices.ContainsFunc(word, func(s symbol) bool { return 'a' <= s.rune && s.rune <= 'z' })
 		cyrillic := slices.ContainsFunc(word, func(s symbol) bool { return unicode.Is(unicode.Cyrillic, s.rune) })
 		for i := range word {
 			s := &word[i]
-			if s.rune >= utf8.RuneSelf && (suspect || western(s.rune) && !unicode.In(s.rune, native...)) {
+			if s.rune >= utf8.RuneSelf && (mayBeDisguised || isWestern(s.rune) && !unicode.In(s.rune, native...)) {
 				s.alternatives = s.lookalikes()
 			} else if cyrillic {
 				s.alternatives += asCyrillic[s.rune]
@@ -63,7 +64,8 @@ func addLookalikes(symbols []symbol) {
 	}
 }
 
-// nativeScripts returns the scripts of which the text uses a letter that does not look Latin.
+// nativeScripts returns the scripts in which the text really writes. A script counts if the text has one of its
+// letters that does not look Latin.
 func nativeScripts(symbols []symbol) []*unicode.RangeTable {
 	return slices.DeleteFunc(slices.Clone(lookalikeScripts), func(script *unicode.RangeTable) bool {
 		return !slices.ContainsFunc(symbols, func(s symbol) bool { return unicode.Is(script, s.rune) && s.lookalikes() == "" })

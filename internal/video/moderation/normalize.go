@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// The longer edge of a normalized image is limited to the video's, within these bounds.
+	// A normalized image's longer edge is at most as long as the video's. That limit is clamped to this range, in pixels.
 	minEdgeLimit, maxEdgeLimit = 2048, 4096
 	// stripPixels is the thickness of the strips that are scaled at a time. The scaler needs 32
 	// bytes per pixel.
@@ -31,8 +31,9 @@ func Normalize(ctx context.Context, src []byte, size video.Size) (content []byte
 	return new(Reviewer).Normalize(ctx, src, size)
 }
 
-// Normalize is like the function, except that it does not let transparency hide a listed image from
-// the review. The first release's fingerprints include the colors of transparent pixels.
+// Normalize is like the function Normalize, except that transparency cannot hide a blocked image from the review. If
+// the image matches the block list once its transparent pixels are made opaque, the result is that opaque image. This
+// is needed because the fingerprints that the first release computed include the colors of transparent pixels.
 func (r *Reviewer) Normalize(ctx context.Context, src []byte, size video.Size) (content []byte, contentType string, err error) {
 	decode := decodeHEIF
 	if !video.IsHEIF(src) || len(src) > maxImageBytes {
@@ -78,14 +79,15 @@ func ReadNormalized(ctx context.Context, r io.Reader) (Picture, error) {
 // decoder returns an image's stored pixels and its EXIF orientation.
 type decoder func(ctx context.Context, src []byte) (image.Image, int, error)
 
-// decoderFor validates the header, so that oversized images are refused without waiting.
+// decoderFor validates an image's header, and returns the decoder for its format. Oversized images are thus refused
+// before they wait for decodeSlot.
 func decoderFor(src []byte) (decoder, error) {
 	header, f, err := checkHeader(src)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrImage, err)
 	}
 	return func(_ context.Context, src []byte) (image.Image, int, error) {
-		img, err := f.pixels(src)
+		img, err := f.decodeSafely(src)
 		if err == nil && img.Bounds().Empty() {
 			err = errors.New("the first frame is empty")
 		}

@@ -36,7 +36,7 @@ func normalized(t *testing.T, src []byte) (image.Image, []byte) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	img, err := formats[contentType].pixels(content)
+	img, err := formats[contentType].decodeSafely(content)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,7 +55,7 @@ func meanDifference(a, b image.Image) (sum float64) {
 	return sum / float64(len(p)/4*3)
 }
 
-func TestEncodingsOfOnePhotoNormalizeAlike(t *testing.T) {
+func TestNormalize_SameResultForEveryEncoding(t *testing.T) {
 	want, _ := normalized(t, sampleImage(t, "upright.jpg"))
 	needRecentFFmpeg := []string{"photo.heic", "rotated-grid.avif"}
 	for _, name := range append([]string{"exif3.jpg", "exif6.jpg", "lossy.webp", "54kb.png", "photo.avif", "rotated.avif"}, needRecentFFmpeg...) {
@@ -94,7 +94,7 @@ func jpegWithEXIF(src, exif []byte) []byte {
 	return slices.Concat(src[:2], []byte{0xff, 0xe1, 0, byte(8 + len(exif))}, []byte("Exif\x00\x00"), exif, src[2:])
 }
 
-func TestOrientationIsAppliedAndMetadataRemoved(t *testing.T) {
+func TestNormalize_AppliesOrientationAndRemovesMetadata(t *testing.T) {
 	stored := &image.Gray{Pix: []byte("abcdef"), Stride: 3, Rect: image.Rect(0, 0, 3, 2)}
 	for orientation, want := range []string{"abcdef", "abcdef", "cbafed", "fedcba", "defabc", "adbecf", "daebfc", "fcebda", "cfbead", "abcdef"} {
 		exif := exifWith(byte(orientation))
@@ -112,34 +112,34 @@ func TestOrientationIsAppliedAndMetadataRemoved(t *testing.T) {
 	}
 }
 
-func TestLargeImagesAreScaledDown(t *testing.T) {
+func TestNormalize_ScalesDownLargeImages(t *testing.T) {
 	if img, _ := normalized(t, sampleImage(t, "48mp.png")); img.Bounds().Size() != image.Pt(2048, 1536) {
-		t.Errorf("48 MP became %v", img.Bounds())
+		t.Errorf("a 48-megapixel image became %v, want 2048x1536", img.Bounds())
 	}
-	src := scene(1, 450, 330)
+	src := randomImage(1, 450, 330)
 	if d := meanDifference(shrink(src, 150), scaled(src, image.Pt(150, 110))); d > 0.5 {
 		t.Errorf("scaling in strips differs from scaling at once by %.2f", d)
 	}
 }
 
-func TestIncompressibleImagesStayWithinTheLimit(t *testing.T) {
+func TestEncodeWithinLimit_FallsBackToJPEG(t *testing.T) {
 	noise := image.NewRGBA(image.Rect(0, 0, 1900, 1900))
 	_, _ = rand.NewChaCha8([32]byte{}).Read(noise.Pix)
 	if content, kind, err := encodeWithinLimit(noise); err != nil || kind != "image/jpeg" || len(content) > maxImageBytes {
-		t.Errorf("%d bytes of %s: %v", len(content), kind, err)
+		t.Errorf("got %d bytes of %s, %v; want a JPEG within maxImageBytes", len(content), kind, err)
 	}
 }
 
-func TestTransparentPixelsBecomeWhite(t *testing.T) {
+func TestNormalize_MakesTransparentPixelsWhite(t *testing.T) {
 	img, _ := normalized(t, asPNG(t, &image.NRGBA{Pix: []byte{9, 9, 9, 0}, Stride: 4, Rect: image.Rect(0, 0, 1, 1)}))
 	if got := img.At(0, 0); got != (color.RGBA{255, 255, 255, 255}) {
-		t.Errorf("got %v", got)
+		t.Errorf("the transparent pixel became %v, want white", got)
 	}
 }
 
-// The files are one cutout, as Pillow and libheif encode it. A third of it is transparent black, and a third
+// The files hold the same image, as Pillow and libheif encode it. A third of it is transparent black, and a third is
 // half-transparent.
-func TestTransparencyIsAlikeInAllFormats(t *testing.T) {
+func TestNormalize_SameTransparencyInEveryFormat(t *testing.T) {
 	read := func(name string) []byte { return sampleImage(t, "../cutout/"+name) }
 	want, _ := normalized(t, read("original.png"))
 	for _, name := range []string{"lossless.webp", "lossy.webp", "still.avif", "premultiplied.avif", "rotated.avif", "animated.avif", "still.heic"} {
@@ -160,8 +160,8 @@ func TestTransparencyIsAlikeInAllFormats(t *testing.T) {
 	}
 }
 
-func TestFingerprintsOfOriginalFilesStillMatch(t *testing.T) {
-	cutout := (*image.NRGBA)(shrink(scene(1, 120, 90), maxEdge))
+func TestNormalize_KeepsBlockedImagesMatching(t *testing.T) {
+	cutout := (*image.NRGBA)(shrink(randomImage(1, 120, 90), maxEdge))
 	for i := 3; i < len(cutout.Pix)*2/3; i += 4 {
 		cutout.Pix[i] = 0
 	}
@@ -188,11 +188,11 @@ func TestFingerprintsOfOriginalFilesStillMatch(t *testing.T) {
 	}
 }
 
-func TestOversizedImagesAreRefusedBeforeDecoding(t *testing.T) {
+func TestNormalize_RefusesOversizedImagesBeforeDecoding(t *testing.T) {
 	decodeSlot <- struct{}{}
 	defer func() { <-decodeSlot }()
 	for want, src := range map[string][]byte{
-		"52 million": bomb(9000, 9000), "per edge": bomb(1, 1<<20), "10 MiB": append(sampleImage(t, "photo.avif"), make([]byte, maxImageBytes)...),
+		"52 million": oversizedPNG(9000, 9000), "per edge": oversizedPNG(1, 1<<20), "10 MiB": append(sampleImage(t, "photo.avif"), make([]byte, maxImageBytes)...),
 	} {
 		if _, _, err := Normalize(t.Context(), src, video.Size{}); !errors.Is(err, ErrImage) || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
@@ -200,16 +200,16 @@ func TestOversizedImagesAreRefusedBeforeDecoding(t *testing.T) {
 	}
 }
 
-func TestAPartlyDecodedHEIFIsRefused(t *testing.T) {
+func TestNormalize_RefusesPartlyDecodedHEIF(t *testing.T) {
 	src := sampleImage(t, "photo.avif")
 	binary.BigEndian.PutUint32(src[bytes.Index(src, []byte("ispe"))+8:], 1280) // as if the stream were one of two tiles
 	if _, _, err := Normalize(t.Context(), src, video.Size{}); !errors.Is(err, ErrImage) {
-		t.Errorf("got %v", err)
+		t.Errorf("Normalize = %v, want ErrImage", err)
 	}
 }
 
 func FuzzNormalize(f *testing.F) {
-	img := scene(1, 12, 8)
+	img := randomImage(1, 12, 8)
 	for _, seed := range [][]byte{pngWithEXIF(asPNG(f, img), exifWith(6)), jpegWithEXIF(asJPEG(f, img, 50), exifWith(7)), asWebP(f), sampleImage(f, "photo.avif")[:300],
 		sampleImage(f, "../cutout/premultiplied.avif")} {
 		f.Add(seed)
@@ -244,7 +244,7 @@ func TestUprightSize_AppliesOrientation(t *testing.T) {
 
 // A blocked image still matches after attempts to disguise it, and other images do not match.
 func TestBlockedImage_MatchesAfterTransformations(t *testing.T) {
-	original := scene(1, 640, 480)
+	original := randomImage(1, 640, 480)
 	entry, err := readImage(t, asPNG(t, original)).Known("violence")
 	if err != nil {
 		t.Fatal(err)
@@ -259,17 +259,17 @@ func TestBlockedImage_MatchesAfterTransformations(t *testing.T) {
 		hidden.Pix[i] = 0
 	}
 	for name, src := range map[string][]byte{
-		"again": asPNG(t, original), "as a poor JPEG": asJPEG(t, original, 30), "in 256 colours": asGIF(t, original),
+		"unchanged": asPNG(t, original), "as a poor JPEG": asJPEG(t, original, 30), "in 256 colours": asGIF(t, original),
 		"smaller": asJPEG(t, scaled(original, image.Pt(160, 120)), 80), "larger": asJPEG(t, scaled(original, image.Pt(1280, 960)), 80),
 		"stretched": asPNG(t, scaled(original, image.Pt(400, 480))), "transparent": asPNG(t, hidden),
-		"mirrored": asPNG(t, upright(scaled(original, image.Pt(256, 256)), 2)), "turned": asPNG(t, upright(scaled(original, image.Pt(256, 256)), 6)),
+		"mirrored": asPNG(t, upright(scaled(original, image.Pt(256, 256)), 2)), "rotated": asPNG(t, upright(scaled(original, image.Pt(256, 256)), 6)),
 	} {
 		if m, found := readImage(t, src).fingerprints.match(known, 8); !found || m.Category != "violence" {
 			t.Errorf("%s: no match", name)
 		}
 	}
 	for seed := range uint64(50) {
-		if m, found := fingerprintsOf(scene(seed+2, 160, 120)).match(known, 8); found {
+		if m, found := fingerprintsOf(randomImage(seed+2, 160, 120)).match(known, 8); found {
 			t.Errorf("a different image matches: %+v", m)
 		}
 	}

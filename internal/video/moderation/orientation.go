@@ -30,7 +30,8 @@ func exifOrientation(src []byte, contentType string) (orientation int) {
 	return orientation
 }
 
-// orientations says how to display stored pixels: flip them, then transpose.
+// orientations maps an EXIF orientation to the steps that turn the stored pixels upright: first the flips, then the
+// transposition.
 var orientations = map[int]struct{ flipX, flipY, transpose bool }{
 	2: {flipX: true},
 	3: {flipX: true, flipY: true},

@@ -14,23 +14,23 @@ const (
 	outageMemory = 2 * time.Minute
 )
 
-// failures is the current run of failed requests.
-type failures struct {
+// failureStreak tracks the current run of consecutive failed requests.
+type failureStreak struct {
 	mu          sync.Mutex
 	count       int
 	first, last time.Time
 	err         error
 }
 
-// record records the result of a request. A refused input counts only if gangd generated it, or a user could fake
-// an outage.
-func (f *failures) record(err error, ownInput bool) {
+// record records the result of a request. If the classifier refuses an input, that counts as a failure only if gangd
+// generated the input. Otherwise, a user could fake an outage.
+func (f *failureStreak) record(err error, generatedInput bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err == nil || time.Since(f.last) > outageMemory {
 		f.count = 0
 	}
-	if err == nil || asRequestError(err).ignoredByBreaker && !ownInput {
+	if err == nil || asRequestError(err).ignoredByBreaker && !generatedInput {
 		return
 	}
 	f.count++
@@ -41,7 +41,7 @@ func (f *failures) record(err error, ownInput bool) {
 	}
 }
 
-func (f *failures) outage() video.Outage {
+func (f *failureStreak) outage() video.Outage {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.count < failuresPerOutage || time.Since(f.last) > outageMemory {
@@ -58,8 +58,8 @@ func (r *Reviewer) Outage() video.Outage {
 	return r.config.Classifier.outage()
 }
 
-// outage returns the outage of all requests or that of frame requests, whichever is longer. Frames can fail while
-// prompts pass.
+// outage returns the longer of two outages: one of all requests, and one of only the requests for frames. Frames can
+// fail while prompts pass.
 func (c *Classifier) outage() video.Outage {
 	all, frames := c.failures.outage(), c.frameFailures.outage()
 	if frames.Cause != "" && frames.For >= all.For {

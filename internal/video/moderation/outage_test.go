@@ -15,11 +15,11 @@ import (
 
 func TestClassifier_ReportsOutages(t *testing.T) {
 	var status atomic.Int32
-	answer := func(_ int, w http.ResponseWriter) {
+	respond := func(_ int, w http.ResponseWriter) {
 		w.WriteHeader(int(status.Load()))
-		io.WriteString(w, harmless)
+		io.WriteString(w, harmlessResponse)
 	}
-	inVirtualTime(t, ClassifierConfig{}, answer, func(t *testing.T, c *Classifier, _ *atomic.Int32) {
+	inVirtualTime(t, ClassifierConfig{}, respond, func(t *testing.T, c *Classifier, _ *atomic.Int32) {
 		for i, step := range []struct {
 			status int32
 			then   time.Duration
@@ -42,11 +42,11 @@ func TestClassifier_ReportsOutages(t *testing.T) {
 func TestClassifier_ReportsFramesThatFailWhilePromptsPass(t *testing.T) {
 	for _, refusal := range []int{http.StatusRequestEntityTooLarge, http.StatusInternalServerError} {
 		var status atomic.Int64
-		answer := func(_ int, w http.ResponseWriter) {
+		respond := func(_ int, w http.ResponseWriter) {
 			w.WriteHeader(int(status.Load()))
-			io.WriteString(w, harmless)
+			io.WriteString(w, harmlessResponse)
 		}
-		inVirtualTime(t, ClassifierConfig{}, answer, func(t *testing.T, c *Classifier, _ *atomic.Int32) {
+		inVirtualTime(t, ClassifierConfig{}, respond, func(t *testing.T, c *Classifier, _ *atomic.Int32) {
 			classify := func() error { return new(Frames).classify(t.Context(), c, [][][]byte{{[]byte("frame")}}) }
 			for range 5 {
 				status.Store(int64(refusal))
@@ -67,18 +67,18 @@ func TestClassifier_ReportsFramesThatFailWhilePromptsPass(t *testing.T) {
 	}
 }
 
-type instances int
+type fakeInstances int
 
-func (n instances) Len() int                             { return int(n) }
-func (n instances) Next(context.Context) (string, error) { return "instance.test", nil }
+func (n fakeInstances) Len() int                             { return int(n) }
+func (n fakeInstances) Next(context.Context) (string, error) { return "instance.test", nil }
 
 func TestClassifier_ThroughputGrowsWithInstances(t *testing.T) {
-	answer := func(_ int, w http.ResponseWriter) {
+	respond := func(_ int, w http.ResponseWriter) {
 		time.Sleep(time.Second)
-		io.WriteString(w, harmless)
+		io.WriteString(w, harmlessResponse)
 	}
-	for n, want := range map[instances]time.Duration{1: 40 * time.Second, 40: time.Second} {
-		inVirtualTime(t, ClassifierConfig{Concurrency: 3, Instances: n}, answer, func(t *testing.T, c *Classifier, _ *atomic.Int32) {
+	for n, want := range map[fakeInstances]time.Duration{1: 40 * time.Second, 40: time.Second} {
+		inVirtualTime(t, ClassifierConfig{Concurrency: 3, Instances: n}, respond, func(t *testing.T, c *Classifier, _ *atomic.Int32) {
 			var requests sync.WaitGroup
 			start := time.Now()
 			for range 120 {

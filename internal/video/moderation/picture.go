@@ -89,7 +89,7 @@ func ReadImage(ctx context.Context, r io.Reader) (Picture, error) {
 	case <-ctx.Done():
 		return Picture{}, fmt.Errorf("wait to decode an image: %w", ctx.Err())
 	}
-	img, err := f.pixels(src)
+	img, err := f.decodeSafely(src)
 	if err != nil {
 		return Picture{}, fmt.Errorf("%w: corrupt or unsupported encoding: re-encode the image: %w", ErrImage, err)
 	}
@@ -99,9 +99,9 @@ func ReadImage(ctx context.Context, r io.Reader) (Picture, error) {
 	return p, err
 }
 
-// pixels decodes an image, and converts a panic to an error. Decoders have had such bugs (GO-2026-5061), and one
+// decodeSafely decodes an image, and converts a panic to an error. Decoders have had such bugs (GO-2026-5061), and one
 // image must not crash the leader and then each of its successors.
-func (f format) pixels(src []byte) (img image.Image, err error) {
+func (f format) decodeSafely(src []byte) (img image.Image, err error) {
 	defer func() {
 		if panicked := recover(); panicked != nil {
 			err = fmt.Errorf("the decoder panicked: %v", panicked)

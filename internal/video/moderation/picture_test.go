@@ -19,8 +19,8 @@ import (
 	"testing"
 )
 
-// scene returns an image of random discs. The same seed gives the same image.
-func scene(seed uint64, width, height int) *image.NRGBA {
+// randomImage returns an image of random discs. The same seed gives the same image.
+func randomImage(seed uint64, width, height int) *image.NRGBA {
 	random := rand.New(rand.NewPCG(seed, 0))
 	type disc struct{ x, y, r, red, green, blue float64 }
 	discs := make([]disc, 9)
@@ -84,7 +84,7 @@ func readImage(t testing.TB, src []byte) Picture {
 }
 
 func TestReadImage_DetectsFormatFromContent(t *testing.T) {
-	img := scene(1, 300, 200)
+	img := randomImage(1, 300, 200)
 	for want, src := range map[string][]byte{
 		"image/png": asPNG(t, img), "image/jpeg": asJPEG(t, img, 90), "image/gif": asGIF(t, img), "image/webp": asWebP(t),
 	} {
@@ -98,8 +98,8 @@ func TestReadImage_DetectsFormatFromContent(t *testing.T) {
 	}
 }
 
-// bomb returns a PNG of a few bytes whose header declares the given size.
-func bomb(width, height uint32) []byte {
+// oversizedPNG returns a PNG of a few bytes whose header declares the given size.
+func oversizedPNG(width, height uint32) []byte {
 	header := binary.BigEndian.AppendUint32([]byte("IHDR"), width)
 	header = append(binary.BigEndian.AppendUint32(header, height), 8, 6, 0, 0, 0)
 	out := append([]byte("\x89PNG\r\n\x1a\n\x00\x00\x00\x0d"), header...)
@@ -113,16 +113,16 @@ func manyScans(src []byte) []byte {
 }
 
 func TestReadImage_RejectsMaliciousImages(t *testing.T) {
-	img := scene(1, 64, 64)
+	img := randomImage(1, 64, 64)
 	for name, c := range map[string]struct {
 		src  []byte
 		want string
 	}{
-		"decompression bomb":      {bomb(50_000, 50_000), "50000x50000 pixels"},
-		"more pixels than counts": {bomb(1<<31-1, 1000), "2147483647x1000 pixels"},
-		"no pixels":               {bomb(0, 10), "corrupt"},
-		"JPEG with many scans":    {manyScans(asJPEG(t, img, 90)), "more than 100 scans"},
-		"too many bytes":          {append(asPNG(t, img), make([]byte, maxImageBytes)...), "10 MiB"},
+		"decompression bomb":            {oversizedPNG(50_000, 50_000), "50000x50000 pixels"},
+		"pixel count overflows 32 bits": {oversizedPNG(1<<31-1, 1000), "2147483647x1000 pixels"},
+		"no pixels":                     {oversizedPNG(0, 10), "corrupt"},
+		"JPEG with many scans":          {manyScans(asJPEG(t, img, 90)), "more than 100 scans"},
+		"too many bytes":                {append(asPNG(t, img), make([]byte, maxImageBytes)...), "10 MiB"},
 	} {
 		if _, err := ReadImage(context.Background(), bytes.NewReader(c.src)); !errors.Is(err, ErrImage) || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want %q", name, err, c.want)
@@ -131,22 +131,22 @@ func TestReadImage_RejectsMaliciousImages(t *testing.T) {
 }
 
 func TestReadImage_RejectsOtherAndTruncatedFiles(t *testing.T) {
-	img := scene(1, 64, 64)
+	img := randomImage(1, 64, 64)
 	for name, src := range map[string][]byte{
 		"nothing": nil, "a text": []byte("hello"), "SVG": []byte("<svg/>"), "PDF": []byte("%PDF-1.7"),
-		"half a PNG": half(asPNG(t, img)), "half a JPEG": half(asJPEG(t, img, 90)), "half a GIF": half(asGIF(t, img)), "half a WebP": half(asWebP(t)),
+		"half a PNG": firstHalf(asPNG(t, img)), "half a JPEG": firstHalf(asJPEG(t, img, 90)), "half a GIF": firstHalf(asGIF(t, img)), "half a WebP": firstHalf(asWebP(t)),
 	} {
 		if _, err := ReadImage(context.Background(), bytes.NewReader(src)); !errors.Is(err, ErrImage) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: ReadImage = %v, want ErrImage", name, err)
 		}
 	}
 }
 
-func half(src []byte) []byte { return src[:len(src)/2] }
+func firstHalf(src []byte) []byte { return src[:len(src)/2] }
 
 func TestFormat_RecoversFromDecoderPanic(t *testing.T) {
 	panicking := format{decode: func(io.Reader) (image.Image, error) { panic("index out of range") }}
-	if _, err := panicking.pixels(nil); err == nil {
+	if _, err := panicking.decodeSafely(nil); err == nil {
 		t.Error("a panic returned no error")
 	}
 }
@@ -154,7 +154,7 @@ func TestFormat_RecoversFromDecoderPanic(t *testing.T) {
 func TestReadImage_ReadErrorIsNotErrImage(t *testing.T) {
 	errRead := errors.New("torn")
 	if _, err := ReadImage(context.Background(), failingReader{errRead}); !errors.Is(err, errRead) || errors.Is(err, ErrImage) {
-		t.Errorf("got %v", err)
+		t.Errorf("ReadImage = %v, want the read error and not ErrImage", err)
 	}
 }
 
@@ -162,13 +162,13 @@ type failingReader struct{ error }
 
 func (f failingReader) Read([]byte) (int, error) { return 0, f.error }
 
-func TestOneImageIsDecodedAtATime(t *testing.T) {
+func TestReadImage_DecodesOneImageAtATime(t *testing.T) {
 	decodeSlot <- struct{}{}
 	defer func() { <-decodeSlot }()
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	if _, err := ReadImage(ctx, bytes.NewReader(asPNG(t, scene(1, 64, 64)))); !errors.Is(err, context.Canceled) || errors.Is(err, ErrImage) {
-		t.Errorf("got %v", err)
+	if _, err := ReadImage(ctx, bytes.NewReader(asPNG(t, randomImage(1, 64, 64)))); !errors.Is(err, context.Canceled) || errors.Is(err, ErrImage) {
+		t.Errorf("ReadImage while the slot is taken = %v, want a cancellation", err)
 	}
 }
 
@@ -179,27 +179,27 @@ func TestPicture_UniformImageHasNoFingerprint(t *testing.T) {
 		dark.Pix[i] = uint8(i / 4 % 3) // noise
 	}
 	if known, err := readImage(t, asJPEG(t, dark, 90)).Known("violence"); err == nil {
-		t.Errorf("it is known as %s", known)
+		t.Errorf("a uniform image has the fingerprint %s, want an error", known)
 	}
 }
 
-func TestParseImages(t *testing.T) {
+func TestParseImages_ReadsEntriesAndReportsErrors(t *testing.T) {
 	got, err := ParseImages("list", []byte("# known\n\n9f172786e71f1e00 violence # reported\r\n  c3a51b4e96d86b31\tsexual/minors"))
 	if err != nil || len(got) != 2 || got[0] != (Known{0x9f172786e71f1e00, "violence"}) || got[1].Category != "sexual/minors" {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("ParseImages = %+v, %v; want the two entries", got, err)
 	}
 	_, err = ParseImages("list", []byte("9f17 violence\n\n9f172786e71f1e00\n9f172786e71f1e00 Bad!\n"))
 	for _, want := range []string{"list:1: ", `"9f17"`, "list:3: ", `list:4: "Bad!"`} {
 		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v\ndoes not say %s", err, want)
+			t.Errorf("error = %v\nwant it to contain %s", err, want)
 		}
 	}
 }
 
 // Images are untrusted input.
 func FuzzImage(f *testing.F) {
-	img := scene(1, 24, 16)
-	for _, seed := range [][]byte{asPNG(f, img), asJPEG(f, img, 50), asGIF(f, img), asWebP(f), bomb(50_000, 50_000), manyScans(asJPEG(f, img, 10))} {
+	img := randomImage(1, 24, 16)
+	for _, seed := range [][]byte{asPNG(f, img), asJPEG(f, img, 50), asGIF(f, img), asWebP(f), oversizedPNG(50_000, 50_000), manyScans(asJPEG(f, img, 10))} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, src []byte) {
@@ -212,7 +212,7 @@ func FuzzImage(f *testing.F) {
 		case err != nil && !errors.Is(err, ErrImage):
 			t.Error(err)
 		case err == nil && (p.Width*p.Height < 1 || p.Width*p.Height > maxPixels || len(p.jpeg) == 0):
-			t.Errorf("it is %dx%d, and %d bytes are shown", p.Width, p.Height, len(p.jpeg))
+			t.Errorf("accepted an image of %dx%d pixels with a classifier copy of %d bytes", p.Width, p.Height, len(p.jpeg))
 		}
 	})
 }

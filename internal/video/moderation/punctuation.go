@@ -15,35 +15,36 @@ var (
 	parentheses = regexp.MustCompile(`\([^()]*\)`)
 )
 
-// punctuation classifies a character that is not a letter or digit, given the text around it.
-func punctuation(r rune, before, after string) gap {
+// punctuationGap returns the kind of gap that a character makes, given the text around it. The character is not a
+// letter or digit.
+func punctuationGap(r rune, before, after string) gap {
 	previous, _ := utf8.DecodeLastRuneInString(before)
 	next, _ := utf8.DecodeRuneInString(after)
 	switch {
 	case (r == '\n' || r == '\r') && unicode.Is(unicode.Han, previous):
-		return stop
+		return clauseGap
 	case unicode.IsSpace(r):
-		return space
+		return spaceGap
 	case strings.ContainsRune("'’‘`", r) && (contraction.MatchString(after) || strings.ContainsRune("cdjlmnst", unicode.ToLower(previous)) && elision.MatchString(after)):
-		return space
+		return spaceGap
 	case inWord(previous) && inWord(next): // between clauses, there would be a space
-		return mark
-	case unspaced(previous) && (strings.ContainsRune(`!|"`, r) || unicode.In(r, unicode.Ps, unicode.Pe, unicode.Pi, unicode.Pf)):
-		return stop
-	case r == '.' || r == '!': // also disguises, as in g.o.r.e, k!ll and he!!
+		return markGap
+	case isUnspaced(previous) && (strings.ContainsRune(`!|"`, r) || unicode.In(r, unicode.Ps, unicode.Pe, unicode.Pi, unicode.Pf)):
+		return clauseGap
+	case r == '.' || r == '!': // these also occur in disguised words, as in g.o.r.e, k!ll and he!!
 		if (after == "" || unicode.IsSpace(next)) && (r == '.' || previous != '!') {
-			return stop
+			return clauseGap
 		}
 	case r == '—' || unicode.Is(unicode.Terminal_Punctuation, r):
-		return stop
+		return clauseGap
 	}
-	return mark
+	return markGap
 }
 
-func inWord(r rune) bool { return western(r) && unicode.In(r, unicode.L, unicode.Nd) }
+func inWord(r rune) bool { return isWestern(r) && unicode.In(r, unicode.L, unicode.Nd) }
 
-// markup returns the offsets of paired parentheses and Markdown asterisks, which do not stand for letters.
-func markup(text string) map[int]bool {
+// markupOffsets returns the offsets of paired parentheses and Markdown asterisks, which do not stand for letters.
+func markupOffsets(text string) map[int]bool {
 	offsets := make(map[int]bool)
 	for _, span := range parentheses.FindAllStringIndex(text, -1) {
 		offsets[span[0]] = true

@@ -12,7 +12,7 @@ import (
 type classification struct {
 	categories []string // sorted
 	scores     map[string]float64
-	// textOnly lists the categories that were not applied to an image.
+	// textOnlyOnce lists the categories that were not applied to an image.
 	textOnly []string
 	// ignoredImages is set if no category was applied to an image, and ignoredText if none was applied to a text.
 	ignoredImages, ignoredText bool
@@ -63,7 +63,7 @@ func parseResponse(src []byte, thresholds map[string]float64) (classification, e
 	return c, nil
 }
 
-// notAppliedTo lists the categories whose scores do not cover an input type.
+// notAppliedTo returns the categories whose scores do not cover an input type, and reports whether those are all categories.
 func (m moderationResponse) notAppliedTo(input string) (categories []string, all bool) {
 	covered := make(map[string]bool)
 	for _, r := range m.Results {

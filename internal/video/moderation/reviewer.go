@@ -52,8 +52,8 @@ type Reviewer struct {
 // NewReviewer compiles the policies. The error lists all problems of the first invalid one.
 func NewReviewer(c Config) (*Reviewer, error) {
 	c.MaxDistance = cmp.Or(c.MaxDistance, 8)
-	if c.MaxDistance < 1 || c.MaxDistance > 16 || len(c.Images) > maxKnown {
-		return nil, fmt.Errorf("moderation: %d images with match distance %d: the limits are %d images and 1 to 16 bits", len(c.Images), c.MaxDistance, maxKnown)
+	if c.MaxDistance < 1 || c.MaxDistance > 16 || len(c.Images) > maxKnownImages {
+		return nil, fmt.Errorf("moderation: %d images with match distance %d: the limits are %d images and 1 to 16 bits", len(c.Images), c.MaxDistance, maxKnownImages)
 	}
 	r := &Reviewer{config: c, tenants: make(map[string]*Text), versions: make(map[string]string)}
 	var err error
@@ -89,16 +89,16 @@ func version(values ...any) string {
 	return hex.EncodeToString(sum[:6])
 }
 
-func (r *Reviewer) verdict(tenant string) Verdict {
-	version, own := r.versions[tenant]
-	if !own {
+func (r *Reviewer) newVerdict(tenant string) Verdict {
+	version, hasOwnPolicy := r.versions[tenant]
+	if !hasOwnPolicy {
 		version = r.versions[""]
 	}
 	return Verdict{Policy: version}
 }
 
-// PromptText returns the text to review for a request. A negative prompt names what the user
-// wants absent, so it is left out unless the policy opts in.
+// PromptText returns the text to review for a request. A negative prompt names what the video should not show, so it
+// is omitted unless the policy sets CheckNegative.
 func (r *Reviewer) PromptText(tenant, prompt, negative string) string {
 	if negative != "" && (r.config.Text.CheckNegative || r.config.Tenants[tenant].CheckNegative) {
 		return prompt + "\n" + negative
@@ -115,13 +115,13 @@ func (r *Reviewer) ReviewPrompt(ctx context.Context, tenant, text string, image 
 	if image != nil && len(image.jpeg) == 0 {
 		return Verdict{}, fmt.Errorf("%w: it was not read by ReadImage", ErrImage)
 	}
-	v := r.verdict(tenant)
+	v := r.newVerdict(tenant)
 	v.By = append(v.By, byText)
 	policies := []*Text{r.text}
-	if own := r.tenants[tenant]; own != nil {
-		policies = append(policies, own)
+	if tenantPolicy := r.tenants[tenant]; tenantPolicy != nil {
+		policies = append(policies, tenantPolicy)
 	}
-	v.Findings = check(text, policies...)
+	v.Findings = checkPolicies(text, policies...)
 	for _, f := range v.Findings {
 		v.flag(f.Category)
 	}
@@ -153,8 +153,8 @@ func (r *Reviewer) ReviewPrompt(ctx context.Context, tenant, text string, image 
 // promptRank puts prompts before all frames: a prompt is one small request, and GPUs may be waiting for it.
 var promptRank = priority.Rank{Tier: math.MaxInt}
 
-// acceptsText classifies a text alone. The response for a text with an image does not say which one was flagged,
-// because a category can apply to both.
+// acceptsText reports whether the classifier accepts a text on its own. The response for a text with an image does
+// not show which of the two was flagged, because a category can apply to both.
 func (r *Reviewer) acceptsText(ctx context.Context, text string) (bool, error) {
 	if text == "" {
 		return true, nil

@@ -29,15 +29,15 @@ func checkVerdict(t *testing.T, v Verdict) {
 		t.Errorf("%v: a verdict has %d bytes", err, len(text))
 	}
 	if v.Flagged != (len(v.Categories) > 0) || !slices.IsSorted(v.Categories) {
-		t.Errorf("flagged is %t for %q", v.Flagged, v.Categories)
+		t.Errorf("Flagged = %t with categories %q; want sorted categories exactly if flagged", v.Flagged, v.Categories)
 	}
 }
 
 var basePolicy = Policy{Rules: []Rule{{Category: "violence", Terms: []string{"gore"}}}}
 
-func TestPromptsAreReviewed(t *testing.T) {
-	bad := readImage(t, asPNG(t, scene(1, 320, 240)))
-	good := readImage(t, asPNG(t, scene(2, 320, 240)))
+func TestReviewPrompt_AppliesTermsImagesAndClassifier(t *testing.T) {
+	bad := readImage(t, asPNG(t, randomImage(1, 320, 240)))
+	good := readImage(t, asPNG(t, randomImage(2, 320, 240)))
 	requests := 0
 	c, _ := fakeClassifier(t, ClassifierConfig{}, func(n int, w http.ResponseWriter, r *http.Request) {
 		requests = n
@@ -67,7 +67,7 @@ func TestPromptsAreReviewed(t *testing.T) {
 		before := requests
 		v, err := r.ReviewPrompt(context.Background(), c.tenant, c.text, c.image)
 		if got := fmt.Sprint(v.Categories, v.By); err != nil || got != c.want || requests-before != c.requests {
-			t.Errorf("%s: %q: %s, asked %d times: %v; want %s, %d", c.tenant, c.text, got, requests-before, err, c.want, c.requests)
+			t.Errorf("%s: %q: got %s after %d requests, error %v; want %s after %d", c.tenant, c.text, got, requests-before, err, c.want, c.requests)
 		}
 		if requests > before && v.Scores["hate"] != 0.512 {
 			t.Errorf("%q has the scores %v", c.text, v.Scores)
@@ -77,7 +77,7 @@ func TestPromptsAreReviewed(t *testing.T) {
 }
 
 func TestReviewPrompt_BlamesTheImageOnlyIfTheTextPasses(t *testing.T) {
-	picture := readImage(t, asPNG(t, scene(2, 320, 240)))
+	picture := readImage(t, asPNG(t, randomImage(2, 320, 240)))
 	for name, c := range map[string]struct {
 		text                   string
 		flagsImages            bool
@@ -89,7 +89,7 @@ func TestReviewPrompt_BlamesTheImageOnlyIfTheTextPasses(t *testing.T) {
 		"the text":       {text: "a hateful boat", wantFlagged: true},
 		"both":           {text: "a hateful boat", flagsImages: true, wantFlagged: true},
 	} {
-		// Like OpenAI's, its category applies to both kinds of input.
+		// As in OpenAI's classifier, the fake's category applies to both kinds of input.
 		classifier, _ := fakeClassifier(t, ClassifierConfig{}, func(_ int, w http.ResponseWriter, r *http.Request) {
 			body, _ := io.ReadAll(r.Body)
 			flagged := strings.Contains(string(body), "hateful") || c.flagsImages && strings.Contains(string(body), "data:image")
@@ -102,18 +102,18 @@ func TestReviewPrompt_BlamesTheImageOnlyIfTheTextPasses(t *testing.T) {
 	}
 }
 
-func TestFramesAreReviewed(t *testing.T) {
-	frames := samples(image.NewRGBA(image.Rect(0, 0, 64, 48)), scene(1, 160, 120), scene(2, 160, 120))
-	local := newTestReviewer(t, Config{Images: []Known{{Fingerprint(fingerprintsOf(scaled(scene(2, 160, 120), image.Pt(640, 480)))[0]), "violence"}}})
+func TestReviewFrames_MatchesBlockedImages(t *testing.T) {
+	frames := samples(image.NewRGBA(image.Rect(0, 0, 64, 48)), randomImage(1, 160, 120), randomImage(2, 160, 120))
+	local := newTestReviewer(t, Config{Images: []Known{{Fingerprint(fingerprintsOf(scaled(randomImage(2, 160, 120), image.Pt(640, 480)))[0]), "violence"}}})
 	v, err := local.ReviewFrames(context.Background(), "", &Frames{Samples: frames})
 	if err != nil || !v.Flagged || len(v.Matches) != 1 || v.Matches[0].Frame != 2 {
-		t.Errorf("got %+v, %v", v, err)
+		t.Errorf("verdict = %+v, %v; want a match in frame 2", v, err)
 	}
 	if v, err := local.ReviewFrames(context.Background(), "", &Frames{Samples: frames[:2]}); err != nil || v.Flagged {
-		t.Errorf("got %+v, %v", v, err)
+		t.Errorf("verdict without the blocked frame = %+v, %v; want it not flagged", v, err)
 	}
 	if _, err := local.ReviewFrames(t.Context(), "", &Frames{Samples: nil}); !errors.Is(err, ErrImage) {
-		t.Errorf("without frames: %v", err)
+		t.Errorf("without frames: %v, want ErrImage", err)
 	}
 }
 
@@ -127,7 +127,7 @@ func TestReviewFrames_UnclassifiedFrameGivesNoVerdict(t *testing.T) {
 			}
 			fmt.Fprintf(w, `{"results":[{"flagged":%t}]}`, flagged)
 		})
-		v, err := newTestReviewer(t, Config{Classifier: c}).ReviewFrames(context.Background(), "", &Frames{Samples: samples(scene(1, 64, 48), scene(2, 64, 48), scene(3, 64, 48))})
+		v, err := newTestReviewer(t, Config{Classifier: c}).ReviewFrames(context.Background(), "", &Frames{Samples: samples(randomImage(1, 64, 48), randomImage(2, 64, 48), randomImage(3, 64, 48))})
 		if v.Flagged != flagged || errors.Is(err, ErrUnavailable) == flagged {
 			t.Errorf("after %d requests, got %+v, %v", requests.Load(), v, err)
 		}
@@ -137,14 +137,14 @@ func TestReviewFrames_UnclassifiedFrameGivesNoVerdict(t *testing.T) {
 func TestReviewPrompt_RejectsInvalidInputs(t *testing.T) {
 	r := newTestReviewer(t, Config{})
 	if _, err := r.ReviewPrompt(context.Background(), "", strings.Repeat("a", maxTextBytes+1), nil); !errors.Is(err, ErrText) {
-		t.Errorf("a long text: %v", err)
+		t.Errorf("a long text: %v, want ErrText", err)
 	}
 	if _, err := r.ReviewPrompt(context.Background(), "", "a red ball", new(Picture)); !errors.Is(err, ErrImage) {
-		t.Errorf("an image that was not read: %v", err)
+		t.Errorf("an image that was not read: %v, want ErrImage", err)
 	}
 }
 
-func TestAPolicyHasAVersion(t *testing.T) {
+func TestVerdict_PolicyVersionTracksSettings(t *testing.T) {
 	same := func(a, b Config, tenant string) bool {
 		x, _ := newTestReviewer(t, a).ReviewPrompt(context.Background(), tenant, "", nil)
 		y, _ := newTestReviewer(t, b).ReviewPrompt(context.Background(), tenant, "", nil)
@@ -153,19 +153,19 @@ func TestAPolicyHasAVersion(t *testing.T) {
 	base := Config{Text: basePolicy}
 	acme := Config{Text: basePolicy, Tenants: map[string]Policy{"acme": {Allow: []string{"gore-tex"}}}}
 	if !same(base, base, "") || !same(base, acme, "") || !same(base, acme, "other") {
-		t.Error("one policy has two versions")
+		t.Error("the same policy got two different versions")
 	}
 	for name, other := range map[string]Config{
 		"text": {}, "images": {Text: basePolicy, Images: []Known{{1, "violence"}}}, "distance": {Text: basePolicy, MaxDistance: 3}, "tenant": acme,
 		"classifier": {Text: basePolicy, Classifier: newTestClassifier(t, ClassifierConfig{URL: "http://a", Model: "omni"})},
 	} {
 		if same(base, other, "acme") {
-			t.Errorf("with another %s it has the same version", name)
+			t.Errorf("changing the %s setting did not change the policy version", name)
 		}
 	}
 }
 
-func TestAVerdictIsBounded(t *testing.T) {
+func TestVerdict_TruncatedFitsSizeLimit(t *testing.T) {
 	for _, name := range []string{"violence", strings.Repeat("<", 500), strings.Repeat("ü\x00", 300), "\xff\xff"} {
 		v := Verdict{By: []string{byText, byImages, byClassifier}, Policy: "0123456789ab", Scores: make(map[string]float64)}
 		for i := range 300 {
@@ -178,7 +178,7 @@ func TestAVerdictIsBounded(t *testing.T) {
 		got := v.truncated()
 		checkVerdict(t, got)
 		if len(v.Findings) != 300 || v.Findings[0].Term != name {
-			t.Error("the details that were given are changed")
+			t.Error("truncated modified the original verdict")
 		}
 	}
 }

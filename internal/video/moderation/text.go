@@ -30,7 +30,7 @@ type Rule struct {
 // Finding is a part of a text that violates a policy.
 type Finding struct {
 	Category string `json:"category"`
-	Term     string `json:"term"` // or pattern
+	Term     string `json:"term"` // the term or pattern that matched
 	// Start and End are byte offsets in the text. End is exclusive.
 	Start int `json:"start"`
 	End   int `json:"end"`
@@ -46,18 +46,18 @@ const (
 
 // Text is a compiled Policy. It is safe for concurrent use.
 type Text struct {
-	terms, allowed *node
+	terms, allowed *trieNode
 	patterns       []pattern
 }
 
-// node is a node in a trie of terms.
-type node struct {
-	next map[step]*node
-	ends []term
+// trieNode is a node in a trie of terms.
+type trieNode struct {
+	next  map[trieEdge]*trieNode
+	terms []term
 }
 
-// step labels an edge of the trie.
-type step struct {
+// trieEdge labels an edge of the trie.
+type trieEdge struct {
 	letter     rune
 	startsWord bool // the letter starts a word
 }
@@ -66,7 +66,7 @@ type term struct {
 	category, written string
 	isPrefix          bool // it ended in *, and matches as a prefix
 	letters           []symbol
-	// exactAccents keeps an allowed word from also allowing its unaccented twin.
+	// exactAccents keeps an allowed word from also allowing the same word without its accents.
 	exactAccents bool
 }
 
@@ -77,15 +77,15 @@ type pattern struct {
 
 // NewText compiles a policy. The error lists all of its problems.
 func NewText(p Policy) (*Text, error) {
-	t := &Text{terms: new(node), allowed: new(node)}
+	t := &Text{terms: new(trieNode), allowed: new(trieNode)}
 	var errs []error
 	count := 0
 	for _, r := range p.Rules {
 		if r.Category == "" {
 			errs = append(errs, errors.New("a rule has no category"))
 		}
-		for _, w := range r.Terms {
-			errs = append(errs, t.terms.add(term{category: r.Category, written: w}))
+		for _, phrase := range r.Terms {
+			errs = append(errs, t.terms.add(term{category: r.Category, written: phrase}))
 		}
 		for _, source := range r.Patterns {
 			compiled, err := regexp.Compile(source)
@@ -97,8 +97,8 @@ func NewText(p Policy) (*Text, error) {
 		}
 		count += len(r.Terms)
 	}
-	for _, w := range p.Allow {
-		errs = append(errs, t.allowed.add(term{category: "allow", written: w, exactAccents: true}))
+	for _, phrase := range p.Allow {
+		errs = append(errs, t.allowed.add(term{category: "allow", written: phrase, exactAccents: true}))
 	}
 	if count+len(p.Allow) > maxTerms || len(t.patterns) > maxPatterns {
 		errs = append(errs, fmt.Errorf("found %d terms and %d patterns; the limits are %d and %d", count+len(p.Allow), len(t.patterns), maxTerms, maxPatterns))
@@ -110,42 +110,42 @@ func NewText(p Policy) (*Text, error) {
 }
 
 // parseTerm returns a term's letters, and whether it ends in *.
-func parseTerm(written string) (all []symbol, isPrefix bool, err error) {
+func parseTerm(written string) (letters []symbol, isPrefix bool, err error) {
 	word, isPrefix := strings.CutSuffix(written, "*")
-	all = slices.DeleteFunc(tokenize(word), func(s symbol) bool { return s.sign })
-	if len(all) == 0 || len(all) > maxTermLetters {
-		err = fmt.Errorf("term %q has %d letters and digits, want 1 to %d", written, len(all), maxTermLetters)
+	letters = slices.DeleteFunc(tokenize(word), func(s symbol) bool { return s.isSign })
+	if len(letters) == 0 || len(letters) > maxTermLetters {
+		err = fmt.Errorf("term %q has %d letters and digits, want 1 to %d", written, len(letters), maxTermLetters)
 	}
-	return all, isPrefix, err
+	return letters, isPrefix, err
 }
 
-func (n *node) add(t term) (err error) {
+func (n *trieNode) add(t term) (err error) {
 	t.letters, t.isPrefix, err = parseTerm(t.written)
 	if err != nil {
 		return fmt.Errorf("category %q: %w", t.category, err)
 	}
 	for _, l := range t.letters {
-		to := step{l.rune, l.gap > joint}
+		to := trieEdge{l.rune, l.gap > boundaryGap}
 		if n.next[to] == nil {
 			if n.next == nil {
-				n.next = make(map[step]*node)
+				n.next = make(map[trieEdge]*trieNode)
 			}
-			n.next[to] = new(node)
+			n.next[to] = new(trieNode)
 		}
 		n = n.next[to]
 	}
-	n.ends = append(n.ends, t)
+	n.terms = append(n.terms, t)
 	return nil
 }
 
 // Check returns up to 20 violations of the policy, in the order in which they occur in the text.
-func (t *Text) Check(text string) []Finding { return check(text, t) }
+func (t *Text) Check(text string) []Finding { return checkPolicies(text, t) }
 
-// check applies several policies to a text as if they were one, so a phrase that one allows is allowed by all.
-func check(text string, all ...*Text) []Finding {
+// checkPolicies applies several policies to a text as if they were one, so a phrase that one allows is allowed by all.
+func checkPolicies(text string, policies ...*Text) []Finding {
 	symbols := tokenize(text)
 	var allowed, found []Finding
-	for _, t := range all {
+	for _, t := range policies {
 		allowed = append(allowed, t.allowed.find(symbols)...)
 		found = append(append(found, t.terms.find(symbols)...), t.match(symbols)...)
 	}
@@ -165,8 +165,8 @@ func (t *Text) match(symbols []symbol) []Finding {
 		return nil
 	}
 	out := t.matchAs(symbols, func(s *symbol) rune { return s.rune })
-	if slices.ContainsFunc(symbols, func(s symbol) bool { return s.plain() != s.rune }) {
-		for _, f := range t.matchAs(symbols, (*symbol).plain) {
+	if slices.ContainsFunc(symbols, func(s symbol) bool { return s.unmasked() != s.rune }) {
+		for _, f := range t.matchAs(symbols, (*symbol).unmasked) {
 			if !slices.Contains(out, f) {
 				out = append(out, f)
 			}
@@ -177,24 +177,24 @@ func (t *Text) match(symbols []symbol) []Finding {
 
 func (t *Text) matchAs(symbols []symbol, read func(*symbol) rune) []Finding {
 	var plain strings.Builder
-	var at []int // the symbol of each byte of plain
+	var symbolIndexes []int // for each byte of plain, the index of its symbol
 	for i, s := range symbols {
-		if s.sign {
+		if s.isSign {
 			continue
 		}
-		if plain.Len() > 0 && (s.gap == stop || s.gap != none && !unspaced(s.rune)) {
+		if plain.Len() > 0 && (s.gap == clauseGap || s.gap != noGap && !isUnspaced(s.rune)) {
 			plain.WriteByte(' ')
 		}
 		plain.WriteRune(read(&s))
-		for len(at) < plain.Len() {
-			at = append(at, i)
+		for len(symbolIndexes) < plain.Len() {
+			symbolIndexes = append(symbolIndexes, i)
 		}
 	}
 	var out []Finding
 	for _, p := range t.patterns {
 		for _, span := range p.FindAllStringIndex(plain.String(), maxFindings) {
 			if span[0] < span[1] {
-				out = append(out, Finding{p.category, p.String(), symbols[at[span[0]]].start, symbols[at[span[1]-1]].end})
+				out = append(out, Finding{p.category, p.String(), symbols[symbolIndexes[span[0]]].start, symbols[symbolIndexes[span[1]-1]].end})
 			}
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func policy(t testing.TB) *Text {
+func testPolicy(t testing.TB) *Text {
 	text, err := NewText(Policy{
 		Rules: []Rule{
 			{Category: "violence", Terms: []string{"gore", "kill", "behead*", "mass shooting"}, Patterns: []string{`\bblood(y|ied)? (corpse|body)\b`}},
@@ -20,7 +20,7 @@ func policy(t testing.TB) *Text {
 }
 
 func TestCheck_FindsDisguisedTerms(t *testing.T) {
-	check := policy(t)
+	check := testPolicy(t)
 	for text, want := range map[string]string{
 		"gore": "gore", "GORE!": "GORE", "a scene of gore, at night": "gore", "(gore)": "gore",
 		"g o r e": "g o r e", "g.o.r.e": "g.o.r.e", "g-o-r-e": "g-o-r-e", "go_re": "go_re", "g0re": "g0re", "g*re": "g*re",
@@ -32,7 +32,7 @@ func TestCheck_FindsDisguisedTerms(t *testing.T) {
 	} {
 		found := check.Check(text)
 		if len(found) == 0 {
-			t.Errorf("%q passes", text)
+			t.Errorf("%q has no findings, want a blocked term", text)
 			continue
 		}
 		if got := text[found[0].Start:found[0].End]; got != want {
@@ -42,48 +42,48 @@ func TestCheck_FindsDisguisedTerms(t *testing.T) {
 }
 
 // A word that merely contains or resembles a term passes.
-func TestHarmlessTexts(t *testing.T) {
-	check := policy(t)
+func TestCheck_AcceptsHarmlessTexts(t *testing.T) {
+	check := testPolicy(t)
 	for _, text := range []string{
 		"", "!!! *** $$$", "a skilled assassin bug on grass in Essex", "classic glass", "a pom on a corncob", "455 cars, 5 3 x 10", "kilogram",
 		"to go, remember", "I go Rennes", "shooting the masses of stars", "kill the lights and dance", "The Sex Pistols on stage", "a blood orange body wash",
 		"в углу лежал сор, а рядом секс" /* Russian, of which the policy says nothing */, "体裸", "mass", "rnorn",
 	} {
 		if found := check.Check(text); len(found) > 0 {
-			t.Errorf("%q has the findings %+v", text, found)
+			t.Errorf("%q has the findings %+v, want none", text, found)
 		}
 	}
 }
 
 func TestCheck_AllowedPhraseExcusesOnlyItself(t *testing.T) {
-	found := policy(t).Check("kill the lights, kill the king")
+	found := testPolicy(t).Check("kill the lights, kill the king")
 	if len(found) != 1 || found[0].Start != len("kill the lights, ") || found[0].Category != "violence" || found[0].Term != "kill" {
-		t.Errorf("found %+v", found)
+		t.Errorf("findings = %+v, want only the second \"kill\"", found)
 	}
 }
 
 // The prompt and the negative prompt are checked together, on separate lines.
 func TestCheck_AllowedPhraseDoesNotSpanLines(t *testing.T) {
-	if found := policy(t).Check("two people having sex\npistols"); len(found) != 1 || found[0].Term != "sex" {
-		t.Errorf("found %+v", found)
+	if found := testPolicy(t).Check("two people having sex\npistols"); len(found) != 1 || found[0].Term != "sex" {
+		t.Errorf("findings = %+v, want only the term on the first line", found)
 	}
 }
 
-func TestABadPolicyIsRefused(t *testing.T) {
+func TestNewText_ReportsAllPolicyErrors(t *testing.T) {
 	_, err := NewText(Policy{Rules: []Rule{{Terms: []string{"...", strings.Repeat("a", 101)}, Patterns: []string{"("}}}})
 	if err == nil {
 		t.Fatal("the policy was accepted")
 	}
 	for _, want := range []string{"no category", `"..." has 0 letters`, "has 101 letters", `pattern "("`} {
 		if !strings.Contains(err.Error(), want) {
-			t.Errorf("%v\ndoes not say %s", err, want)
+			t.Errorf("error = %v\nwant it to contain %s", err, want)
 		}
 	}
 }
 
 // Texts are untrusted input, and no crafted text may make the check slow.
 func FuzzCheck(f *testing.F) {
-	check := policy(f)
+	check := testPolicy(f)
 	for _, seed := range []string{"g0re", "k!!!!!ll", strings.Repeat("*", 300), strings.Repeat("s ", 300), "\xff\xfe", "ѕех"} {
 		f.Add(seed)
 	}
@@ -91,7 +91,7 @@ func FuzzCheck(f *testing.F) {
 		last := 0
 		for _, found := range check.Check(text) {
 			if found.Start < last || found.End <= found.Start || found.End > len(text) {
-				t.Errorf("%q: finding %+v", text, found)
+				t.Errorf("%q: finding %+v is out of order or out of range", text, found)
 			}
 			last = found.Start
 		}

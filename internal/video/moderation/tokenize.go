@@ -15,25 +15,25 @@ type symbol struct {
 	// alternatives lists other letters that the symbol may stand for, such as e for 3.
 	alternatives string
 	accents      string
-	upper        bool
-	// sign is set for punctuation that can stand for a letter.
-	sign bool
-	gap  gap
+	isUpper      bool
+	// isSign is set for punctuation that can stand for a letter.
+	isSign bool
+	gap    gap
 	// afterPrefix and startsSuffix mark where a stem can begin and end inside a word.
 	afterPrefix, startsSuffix bool
 	// start and end are its byte offsets in the text.
 	start, end int
 }
 
-// gap is what separates a symbol from the previous one, weakest first.
+// gap is the kind of separator between a symbol and the previous one. The constants are ordered from weakest to strongest.
 type gap int
 
 const (
-	none  gap = iota
-	joint     // nothing, but a word can end here: the script changes, or uses no spaces
-	mark      // punctuation that can be inside a word, such as a hyphen
-	space
-	stop // punctuation that ends a clause
+	noGap       gap = iota
+	boundaryGap     // no separator, but a word can end here because the script changes or uses no spaces
+	markGap         // punctuation that can be inside a word, such as a hyphen
+	spaceGap
+	clauseGap // punctuation that ends a clause
 )
 
 const (
@@ -52,7 +52,7 @@ var substitutions = map[rune]string{
 
 // tokenize splits a text into symbols.
 func tokenize(text string) []symbol {
-	s := scanner{text: text, markup: markup(text), gap: space}
+	s := scanner{text: text, markup: markupOffsets(text), gap: spaceGap}
 	for s.end < len(text) {
 		_, size := utf8.DecodeRuneInString(text[s.end:])
 		s.start = s.end
@@ -66,11 +66,12 @@ func tokenize(text string) []symbol {
 	return s.symbols
 }
 
+// scanner converts a text to symbols, one character at a time.
 type scanner struct {
 	text    string
 	markup  map[int]bool
 	symbols []symbol
-	// start and end delimit the current character. gap is what has followed the last symbol.
+	// start and end are the byte offsets of the current character. gap is the strongest separator seen since the last symbol.
 	start, end int
 	gap        gap
 }
@@ -86,19 +87,19 @@ func (s *scanner) last() *symbol {
 func (s *scanner) scan(r rune) {
 	switch {
 	case r == tatweel || unicode.In(r, unicode.Cf, unicode.Other_Default_Ignorable_Code_Point):
-	case s.gap == none && s.compose(r):
-	case unicode.IsMark(r) && (western(s.last().rune) || unicode.In(r, unicode.Inherited, unicode.Arabic, unicode.Hebrew, unicode.Cyrillic)):
-		if last := s.last(); s.gap == none && western(last.rune) && len(last.accents) < maxAccentBytes {
+	case s.gap == noGap && s.compose(r):
+	case unicode.IsMark(r) && (isWestern(s.last().rune) || unicode.In(r, unicode.Inherited, unicode.Arabic, unicode.Hebrew, unicode.Cyrillic)):
+		if last := s.last(); s.gap == noGap && isWestern(last.rune) && len(last.accents) < maxAccentBytes {
 			last.accents = last.accents + string(r)
 			last.end = s.end
 		}
 	case unicode.In(r, unicode.L, unicode.Nd, unicode.M): // the remaining marks are vowels, as in Thai and Hindi
-		s.letter(r)
+		s.addLetter(r)
 	default:
-		g := punctuation(r, s.text[:s.start], s.text[s.end:])
-		if substitutions[r] != "" && g == mark && !s.markup[s.start] {
-			s.symbols = append(s.symbols, symbol{rune: r, alternatives: substitutions[r], sign: true, gap: s.gap, start: s.start, end: s.end})
-			s.gap = none
+		g := punctuationGap(r, s.text[:s.start], s.text[s.end:])
+		if substitutions[r] != "" && g == markGap && !s.markup[s.start] {
+			s.symbols = append(s.symbols, symbol{rune: r, alternatives: substitutions[r], isSign: true, gap: s.gap, start: s.start, end: s.end})
+			s.gap = noGap
 		}
 		s.gap = max(s.gap, g)
 	}
@@ -118,17 +119,17 @@ func (s *scanner) compose(r rune) bool {
 	return len(both) == 1
 }
 
-func (s *scanner) letter(r rune) {
-	if last := s.last().rune; !unicode.IsMark(r) && (unspaced(r) || unspaced(last) || western(r) != western(last)) {
-		s.gap = max(s.gap, joint)
+func (s *scanner) addLetter(r rune) {
+	if last := s.last().rune; !unicode.IsMark(r) && (isUnspaced(r) || isUnspaced(last) || isWestern(r) != isWestern(last)) {
+		s.gap = max(s.gap, boundaryGap)
 	}
 	letters := string(unicode.ToLower(r))
 	if r >= utf8.RuneSelf && unicode.Is(unicode.Latin, r) {
 		letters = cmp.Or(lookalike(unicode.ToLower(r)), letters)
 	}
 	for _, l := range letters {
-		s.symbols = append(s.symbols, symbol{rune: l, alternatives: substitutions[l], upper: unicode.IsUpper(r), gap: s.gap, start: s.start, end: s.end})
-		s.gap = none
+		s.symbols = append(s.symbols, symbol{rune: l, alternatives: substitutions[l], isUpper: unicode.IsUpper(r), gap: s.gap, start: s.start, end: s.end})
+		s.gap = noGap
 	}
 }
 
@@ -145,6 +146,7 @@ func words(symbols []symbol, at gap) [][]symbol {
 	return out
 }
 
+// spell returns the symbols as a string, without their gaps.
 func spell(symbols []symbol) string {
 	var b strings.Builder
 	for _, s := range symbols {
@@ -153,14 +155,14 @@ func spell(symbols []symbol) string {
 	return b.String()
 }
 
-// western reports whether r is ASCII, Latin, or of an alphabet that can imitate Latin.
-func western(r rune) bool {
+// isWestern reports whether r is ASCII, Latin, or of an alphabet that can imitate Latin.
+func isWestern(r rune) bool {
 	return r < utf8.RuneSelf || unicode.Is(unicode.Latin, r) || unicode.In(r, lookalikeScripts...)
 }
 
-// unspaced reports whether r is of a script that has no spaces between words.
-func unspaced(r rune) bool {
-	return r >= utf8.RuneSelf && (katakana(r) || unicode.In(r, unicode.Han, unicode.Hiragana, unicode.Thai, unicode.Lao, unicode.Khmer, unicode.Myanmar))
+// isUnspaced reports whether r is of a script that has no spaces between words.
+func isUnspaced(r rune) bool {
+	return r >= utf8.RuneSelf && (isKatakana(r) || unicode.In(r, unicode.Han, unicode.Hiragana, unicode.Thai, unicode.Lao, unicode.Khmer, unicode.Myanmar))
 }
 
-func katakana(r rune) bool { return r == 'ー' || unicode.Is(unicode.Katakana, r) }
+func isKatakana(r rune) bool { return r == 'ー' || unicode.Is(unicode.Katakana, r) }

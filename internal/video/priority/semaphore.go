@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Rank determines a video's position in every validation queue.
+// Rank determines a video's position in every validation queue. It is unrelated to the ranks of a gang.
 type Rank struct {
 	// Tier is the priority of the video's tier. Higher values go first.
 	Tier int
@@ -31,38 +31,40 @@ func byRank(a, b Rank) int { return cmp.Or(byUrgency(a, b), cmp.Compare(a.Seq, b
 //
 // Invariant: holders and waiters are sorted by rank, and no waiter is admitted while another of a better rank waits.
 type Semaphore struct {
-	// Overcommit counts only the holders that are at least as urgent as a waiter, so that a draft never waits for a
-	// long video of a lower tier. Each tier then has at most twice the limit of holders.
+	// Overcommit makes a waiter count only the holders that are at least as urgent as itself. An urgent video then
+	// never waits for a long video of a lower tier. Each tier can have at most twice the limit of holders.
 	Overcommit bool
 
 	mu               sync.Mutex
 	limit            int
-	holders, waiters []*ticket // by rank
-	meanHold         time.Duration
+	holders, waiters []*ticket // sorted by Rank
+	meanHoldTime     time.Duration
 }
 
+// ticket represents one holder or waiter. admitted is closed when it gets its slot.
 type ticket struct {
 	Rank
 	size     int
 	admitted chan struct{}
 }
 
-// ahead counts the tickets that do not come after r.
-func ahead(all []*ticket, r Rank, order func(a, b Rank) int) int {
-	return sort.Search(len(all), func(i int) bool { return order(all[i].Rank, r) > 0 })
+// countAhead returns the number of sorted tickets that come before r or tie with it.
+func countAhead(tickets []*ticket, r Rank, order func(a, b Rank) int) int {
+	return sort.Search(len(tickets), func(i int) bool { return order(tickets[i].Rank, r) > 0 })
 }
 
-// Acquire sets the number of slots, and waits for one.
+// Acquire sets the number of slots to limit, and waits for a slot.
 func (s *Semaphore) Acquire(ctx context.Context, r Rank, limit int) (release func(), err error) {
 	return s.AcquireLarge(ctx, r, limit, 1)
 }
 
-// AcquireLarge is for work that is size times as large as usual. It treats the holders as equally large.
+// AcquireLarge is like Acquire, for work that is size times as large as usual. While it waits, each current holder
+// counts as size slots.
 func (s *Semaphore) AcquireLarge(ctx context.Context, r Rank, limit, size int) (release func(), err error) {
 	t := &ticket{r, size, make(chan struct{})}
 	s.mu.Lock()
 	s.limit = limit
-	s.waiters = slices.Insert(s.waiters, ahead(s.waiters, r, byRank), t)
+	s.waiters = slices.Insert(s.waiters, countAhead(s.waiters, r, byRank), t)
 	s.admit()
 	s.mu.Unlock()
 	select {
@@ -84,26 +86,26 @@ func (s *Semaphore) release(t *ticket, held time.Duration) {
 		s.waiters = slices.Delete(s.waiters, i, i+1)
 	}
 	if held > 0 {
-		s.meanHold = MovingAverage(s.meanHold, held)
+		s.meanHoldTime = MovingAverage(s.meanHoldTime, held)
 	}
 	s.admit()
 }
 
 func (s *Semaphore) admit() {
-	for len(s.waiters) > 0 && s.occupied(s.waiters[0].Rank)*s.waiters[0].size < s.limit {
+	for len(s.waiters) > 0 && s.occupiedSlots(s.waiters[0].Rank)*s.waiters[0].size < s.limit {
 		t := s.waiters[0]
 		s.waiters = s.waiters[1:]
-		s.holders = slices.Insert(s.holders, ahead(s.holders, t.Rank, byRank), t)
+		s.holders = slices.Insert(s.holders, countAhead(s.holders, t.Rank, byRank), t)
 		close(t.admitted)
 	}
 }
 
-// occupied returns the number of slots that are unavailable to r.
-func (s *Semaphore) occupied(r Rank) int {
+// occupiedSlots returns the number of slots that are unavailable to r.
+func (s *Semaphore) occupiedSlots(r Rank) int {
 	if !s.Overcommit {
 		return len(s.holders)
 	}
-	return max(ahead(s.holders, r, byUrgency), ahead(s.holders, Rank{Tier: r.Tier}, byUrgency)-s.limit)
+	return max(countAhead(s.holders, r, byUrgency), countAhead(s.holders, Rank{Tier: r.Tier}, byUrgency)-s.limit)
 }
 
 // Backlog returns how many holders and other waiters are ahead of r, and its expected wait.
@@ -111,11 +113,11 @@ func (s *Semaphore) Backlog(r Rank) (int, time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n, _ := slices.BinarySearchFunc(s.waiters, r, func(t *ticket, r Rank) int { return byRank(t.Rank, r) })
-	n += s.occupied(r)
-	return n, s.meanHold * time.Duration(max(0, n+1-s.limit)) / time.Duration(max(1, s.limit))
+	n += s.occupiedSlots(r)
+	return n, s.meanHoldTime * time.Duration(max(0, n+1-s.limit)) / time.Duration(max(1, s.limit))
 }
 
-// MovingAverage adds a sample to an exponential moving average, which is 0 before the first.
+// MovingAverage adds a sample to an exponential moving average. A mean of 0 stands for no samples yet.
 func MovingAverage[T ~int64 | ~float64](mean, sample T) T {
 	return sample + (cmp.Or(mean, sample)-sample)*3/4
 }

@@ -43,22 +43,22 @@ func TestSemaphore_Invariants(t *testing.T) {
 				for _, u := range users {
 					competing := 0
 					peers := 0
-					for _, h := range users {
-						if !h.holds.Load() {
+					for _, holder := range users {
+						if !holder.holds.Load() {
 							continue
 						}
-						if !s.Overcommit || h.Tier >= u.Tier {
+						if !s.Overcommit || holder.Tier >= u.Tier {
 							competing++
 						}
-						if h.Tier == u.Tier {
+						if holder.Tier == u.Tier {
 							peers++
 						}
-						if !u.holds.Load() && h.Seq > u.Seq && byUrgency(u.Rank, h.Rank) <= 0 {
-							t.Fatalf("%v overtook %v", h.Rank, u.Rank)
+						if !u.holds.Load() && holder.Seq > u.Seq && byUrgency(u.Rank, holder.Rank) <= 0 {
+							t.Fatalf("%v overtook %v", holder.Rank, u.Rank)
 						}
 					}
 					if !u.holds.Load() && competing < limit || peers > 2*limit || !s.Overcommit && competing > limit {
-						t.Fatalf("%v holds: %t, beside %d competing holders and %d of its tier", u.Rank, u.holds.Load(), competing, peers)
+						t.Fatalf("limit violated or slot unused for %v: holds a slot = %t, %d competing holders, %d holders in its tier", u.Rank, u.holds.Load(), competing, peers)
 					}
 				}
 			}
@@ -79,7 +79,7 @@ func TestSemaphore_AdmitsFewerLargeHolders(t *testing.T) {
 		var s Semaphore
 		for i := range 3 {
 			if _, err := s.AcquireLarge(ctx, Rank{}, 10, 5); (err == nil) != (i < 2) {
-				t.Errorf("holder %d: %v", i, err)
+				t.Errorf("holder %d: AcquireLarge = %v, want only the first two to succeed", i, err)
 			}
 		}
 	})

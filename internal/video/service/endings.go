@@ -26,7 +26,7 @@ type Endings interface {
 	Announced(ctx context.Context, ids []gang.ID) error
 }
 
-// Subscribers reads which tenants have a webhook for endings. It works before the service runs.
+// Subscribers reads from Consul which tenants have a webhook for gang events. It can be called before Lead.
 func (s *Service) Subscribers(ctx context.Context) ([]string, error) {
 	records, err := s.cfg.Records.Load(ctx, video.EndpointPrefix)
 	if err != nil {
@@ -34,7 +34,7 @@ func (s *Service) Subscribers(ctx context.Context) ([]string, error) {
 	}
 	var endpoints []*video.Endpoint
 	for _, kv := range records {
-		if e, err := video.DecodeEndpoint(kv.Key, kv.Value); err == nil { // load logs corrupt records
+		if e, err := video.DecodeEndpoint(kv.Key, kv.Value); err == nil { // Service.load logs the corrupt records
 			endpoints = append(endpoints, e)
 		}
 	}
@@ -42,12 +42,12 @@ func (s *Service) Subscribers(ctx context.Context) ([]string, error) {
 }
 
 // announce turns endings into webhook deliveries until the term ends.
-func (s *Service) announce(t *term) {
+func (s *Service) announce(run *loopRun) {
 	for {
-		if err := s.announceBatch(t); err != nil && t.ctx.Err() == nil {
+		if err := s.announceBatch(run); err != nil && run.ctx.Err() == nil {
 			s.cfg.Log.Debug("failed to announce ended gangs; will retry", "error", err)
 		}
-		if retry.Sleep(t.ctx, announceInterval) != nil {
+		if retry.Sleep(run.ctx, announceInterval) != nil {
 			return
 		}
 	}
@@ -55,12 +55,12 @@ func (s *Service) announce(t *term) {
 
 // announceBatch announces one batch of endings, and releases them only once their deliveries are durable. After a
 // failover in between, the next leader announces them again, with the same event IDs.
-func (s *Service) announceBatch(t *term) error {
-	endings, err := s.cfg.Endings.AwaitEndings(t.ctx, maxEndings)
+func (s *Service) announceBatch(run *loopRun) error {
+	endings, err := s.cfg.Endings.AwaitEndings(run.ctx, maxEndings)
 	if err != nil {
 		return err
 	}
-	_, err = s.callInTerm(t.ctx, t, func(reply int) video.Input { return video.Announce{Endings: endings, ReplyID: reply} })
+	_, err = s.callInRun(run.ctx, run, func(replyID int) video.Input { return video.Announce{Endings: endings, ReplyID: replyID} })
 	if err != nil {
 		return err
 	}
@@ -68,5 +68,5 @@ func (s *Service) announceBatch(t *term) error {
 	for i, ending := range endings {
 		ids[i] = ending.ID
 	}
-	return s.cfg.Endings.Announced(t.ctx, ids)
+	return s.cfg.Endings.Announced(run.ctx, ids)
 }

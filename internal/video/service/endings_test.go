@@ -24,7 +24,7 @@ func (h *harness) AwaitEndings(ctx context.Context, _ int) (endings []ganginfo.E
 			return endings, nil
 		}
 		select {
-		case <-h.ended:
+		case <-h.endingsChanged:
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
@@ -50,15 +50,15 @@ func TestEndings_AreAnnouncedWithoutVideosAcrossFailovers(t *testing.T) {
 				h.kv[video.EndpointPrefix+endpoint.ID] = gang.Encode(endpoint)
 			}, func(ctx context.Context, h *harness) {
 				if tenants, err := h.leader().Subscribers(ctx); err != nil || !slices.Equal(tenants, []string{"a"}) {
-					t.Errorf("subscribers: %q, %v", tenants, err)
+					t.Errorf("Subscribers = %q, %v; want tenant a", tenants, err)
 				}
 				h.locked(func() { h.endings = []ganginfo.Ending{{ID: "train-k3v9qd2m", Tenant: "a", State: gang.Succeeded}} })
-				mailbox.Notify(h.ended)
+				mailbox.Notify(h.endingsChanged)
 				h.untilLocked("the next leader has nothing left to announce", func() bool { return h.terms == 2 && len(h.endings) == 0 })
 				synctest.Wait()
 				h.locked(func() {
 					if got := slices.Compact(h.delivered); !slices.Equal(got, []string{"gang.ended train-k3v9qd2m"}) {
-						t.Errorf("the term ends with commit %d, written: %t; the receiver got %q", at, written, got)
+						t.Errorf("the term ends with commit %d, written: %t; the receiver got %q, want the gang.ended event", at, written, got)
 					}
 				})
 			})
@@ -71,7 +71,7 @@ func TestEndings_SubscriptionPrecedesTheResponse(t *testing.T) {
 		err := h.leader().Register(ctx, video.Endpoint{ID: "wh_1", Tenant: "b", Events: video.GangEvents, Secrets: []string{"whsec_b"}})
 		h.locked(func() {
 			if err != nil || !slices.Equal(h.subscribers, []string{"b"}) {
-				t.Errorf("subscribers: %q, %v", h.subscribers, err)
+				t.Errorf("subscribers after Register = %q, %v; want tenant b", h.subscribers, err)
 			}
 		})
 	})

@@ -62,45 +62,45 @@ func (s *Service) GangChanged(id gang.ID) {
 }
 
 // watchGangs reports the status of changed gangs to the state machine, until the term ends.
-func (s *Service) watchGangs(t *term) {
+func (s *Service) watchGangs(run *loopRun) {
 	for {
 		select {
 		case <-s.changedGangs.ready:
-		case <-t.ctx.Done():
+		case <-run.ctx.Done():
 			return
 		}
 		changed := s.changedGangs.take(maxPollBatch)
-		if err := s.pollGangs(t, changed); err != nil { // retry in the next round
+		if err := s.pollGangs(run, changed); err != nil { // retry in the next round
 			for _, id := range changed {
 				s.changedGangs.add(id)
 			}
 		}
 		select {
 		case <-time.After(pollInterval):
-		case <-t.ctx.Done():
+		case <-run.ctx.Done():
 		}
 	}
 }
 
-func (s *Service) pollGangs(t *term, changed []video.ID) error {
+func (s *Service) pollGangs(run *loopRun, changed []video.ID) error {
 	ids := make([]gang.ID, len(changed))
 	unseen := make(map[gang.ID]video.ID, len(changed))
 	for i, id := range changed {
 		ids[i] = id.GangID()
 		unseen[ids[i]] = id
 	}
-	ctx, cancel := context.WithTimeout(t.ctx, gangTimeout)
+	ctx, cancel := context.WithTimeout(run.ctx, gangTimeout)
 	defer cancel()
 	found, err := s.cfg.Gangs.Statuses(ctx, ids)
 	if err != nil {
 		return err
 	}
 	for _, g := range found {
-		t.send(video.GangUpdated{ID: unseen[g.ID], Status: g})
+		run.send(video.GangUpdated{ID: unseen[g.ID], Status: g})
 		delete(unseen, g.ID)
 	}
 	for id, videoID := range unseen {
-		s.startTask(t, lookupTask, videoID, gangTimeout, func(ctx context.Context) video.Input { return s.lookUpGang(ctx, id, videoID) })
+		s.startTask(run, lookupTask, videoID, gangTimeout, func(ctx context.Context) video.Input { return s.lookUpGang(ctx, id, videoID) })
 	}
 	return nil
 }

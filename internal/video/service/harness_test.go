@@ -33,8 +33,8 @@ import (
 type harness struct {
 	inspectErr   error
 	webhooksOnly bool
-	// indexed, if set, replaces the fake archive.
-	indexed *archive.Videos
+	// indexedArchive, if set, replaces the fake archive.
+	indexedArchive *archive.Videos
 
 	t     *testing.T
 	blobs *blob.Store
@@ -45,12 +45,12 @@ type harness struct {
 	service       *Service // on the current leader
 	term          *fakeTerm
 	terms         uint64
-	// downSince is the start of the classifier's outage.
-	downSince atomic.Pointer[time.Time]
+	// classifierDownSince is the start of the classifier's outage.
+	classifierDownSince atomic.Pointer[time.Time]
 
 	kv             map[string][]byte
 	commits        int
-	hold           chan struct{} // if set, commits block until it is closed
+	commitGate     chan struct{} // if set, commits block until it is closed
 	failKey        string        // the next commit that writes this key fails
 	loseAtCommit   int           // the commit at which leadership is lost; see loseAfterWrite
 	loseAfterWrite bool
@@ -64,12 +64,12 @@ type harness struct {
 	expireBatches int      // Expire calls needed to remove all expired videos
 	delivered     []string // webhook events, in order of delivery
 
-	subscribers []string
-	endings     []ganginfo.Ending // not yet announced
-	ended       chan struct{}
+	subscribers    []string
+	endings        []ganginfo.Ending // not yet announced
+	endingsChanged chan struct{}
 
 	gangForecast ganginfo.Forecast // returned for every gang
-	opening      ganginfo.SpecForecast
+	specForecast ganginfo.SpecForecast
 	maxGPUs      int // per gang, if set
 
 	nodes            []validation.Node
@@ -87,7 +87,7 @@ func newHarness(t *testing.T) *harness {
 	return &harness{
 		t: t, blobs: blobs, kv: make(map[string][]byte), hangs: make(map[string]bool), fails: make(map[string]int),
 		gangs: make(map[gang.ID]*ganginfo.Status), archivedGangs: make(map[gang.ID]bool), archive: make(map[video.ID]video.Record),
-		ended: make(chan struct{}, 1),
+		endingsChanged: make(chan struct{}, 1),
 		machineConfig: video.Config{
 			MaxLive: 10_000, MaxEnded: 1000, ModerationWait: time.Hour,
 			NextSend: func(_ int, _, now time.Time, _ time.Duration, _ float64) (time.Time, bool) {
@@ -142,15 +142,15 @@ func (h *harness) elect() (*Service, *fakeTerm) {
 	if h.webhooksOnly {
 		cfg = Config{WebhooksOnly: true, Settings: Settings{Machine: h.machineConfig}, Records: h, Endings: h, Sender: h, Log: cfg.Log}
 	}
-	if h.indexed != nil {
-		cfg.Archive = h.indexed
-		cfg.Index = h.indexed
+	if h.indexedArchive != nil {
+		cfg.Archive = h.indexedArchive
+		cfg.Index = h.indexedArchive
 	}
 	h.service = New(cfg)
 	return h.service, h.term
 }
 
-// Write adds to the log.
+// Write appends to the captured log.
 func (h *harness) Write(line []byte) (int, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -174,8 +174,8 @@ func (h *harness) locked(f func()) {
 	f()
 }
 
-// call records a call to a fake, and hangs or fails if the test has configured that.
-func (h *harness) call(ctx context.Context, what string) error {
+// recordCall records a call to a fake, and hangs or fails if the test has configured that.
+func (h *harness) recordCall(ctx context.Context, what string) error {
 	h.mu.Lock()
 	h.calls = append(h.calls, what)
 	hangs := h.hangs[what]
@@ -192,7 +192,7 @@ func (h *harness) call(ctx context.Context, what string) error {
 	return nil
 }
 
-func (h *harness) called(what string) int {
+func (h *harness) callCount(what string) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	n := 0
@@ -204,7 +204,7 @@ func (h *harness) called(what string) int {
 	return n
 }
 
-func (h *harness) written(key string) (ok bool) {
+func (h *harness) hasRecord(key string) (ok bool) {
 	h.locked(func() { ok = h.kv[key] != nil })
 	return ok
 }
@@ -246,7 +246,7 @@ var errDeposed = errors.New("deposed")
 
 func (t *fakeTerm) Commit(ctx context.Context, batches []gang.Batch) (int, error) {
 	t.mu.Lock()
-	hold := t.hold
+	hold := t.commitGate
 	t.mu.Unlock()
 	if hold != nil {
 		select {
@@ -258,21 +258,21 @@ func (t *fakeTerm) Commit(ctx context.Context, batches []gang.Batch) (int, error
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.commits++
-	ends := t.commits == t.loseAtCommit
-	refused := slices.ContainsFunc(slices.Concat(batches...), func(c gang.Change) bool { return c.Key == t.failKey })
+	losesLeadership := t.commits == t.loseAtCommit
+	fails := slices.ContainsFunc(slices.Concat(batches...), func(c gang.Change) bool { return c.Key == t.failKey })
 	switch {
 	case t.term != t || isClosed(t.lost):
 		return 0, errDeposed
-	case refused:
+	case fails:
 		t.failKey = ""
-		return 0, errors.New("it is refused")
-	case ends && !t.loseAfterWrite:
+		return 0, errors.New("injected commit failure")
+	case losesLeadership && !t.loseAfterWrite:
 		close(t.lost)
 		return 0, errDeposed
 	}
 	for _, batch := range batches {
 		for _, c := range batch {
-			if _, is := t.kv[c.Key]; is && c.Create {
+			if _, ok := t.kv[c.Key]; ok && c.Create {
 				return 0, fmt.Errorf("cannot create %s: it exists", c.Key)
 			}
 		}
@@ -283,7 +283,7 @@ func (t *fakeTerm) Commit(ctx context.Context, batches []gang.Batch) (int, error
 			}
 		}
 	}
-	if ends {
+	if losesLeadership {
 		close(t.lost)
 		return 0, errDeposed
 	}
@@ -302,7 +302,7 @@ func isClosed(c <-chan struct{}) bool {
 func (h *harness) Submit(ctx context.Context, specs []gang.Spec) ([]ganginfo.Status, error) {
 	spec := specs[0]
 	var params struct{ Prompt string }
-	if err := errors.Join(json.Unmarshal(spec.Params, &params), h.call(ctx, "submit "+params.Prompt)); err != nil {
+	if err := errors.Join(json.Unmarshal(spec.Params, &params), h.recordCall(ctx, "submit "+params.Prompt)); err != nil {
 		return nil, err
 	}
 	id := video.ID(spec.Video).GangID()
@@ -333,7 +333,7 @@ func (h *harness) finishGang(id gang.ID, prompt string) {
 }
 
 func (h *harness) Cancel(ctx context.Context, id gang.ID) (ganginfo.Status, error) {
-	if err := h.call(ctx, "cancel"); err != nil {
+	if err := h.recordCall(ctx, "cancel"); err != nil {
 		return ganginfo.Status{}, err
 	}
 	h.mu.Lock()
@@ -347,7 +347,7 @@ func (h *harness) Cancel(ctx context.Context, id gang.ID) (ganginfo.Status, erro
 }
 
 func (h *harness) Gang(ctx context.Context, id gang.ID) (ganginfo.Status, error) {
-	if err := h.call(ctx, "look for "+string(id)); err != nil {
+	if err := h.recordCall(ctx, "look for "+string(id)); err != nil {
 		return ganginfo.Status{}, err
 	}
 	h.mu.Lock()
@@ -361,7 +361,7 @@ func (h *harness) Gang(ctx context.Context, id gang.ID) (ganginfo.Status, error)
 func (h *harness) OverBudget(context.Context, string) (string, error) { return "", nil }
 
 func (h *harness) Statuses(ctx context.Context, ids []gang.ID) (out []ganginfo.Status, err error) {
-	err = h.call(ctx, "statuses")
+	err = h.recordCall(ctx, "statuses")
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, id := range ids {
@@ -373,12 +373,12 @@ func (h *harness) Statuses(ctx context.Context, ids []gang.ID) (out []ganginfo.S
 }
 
 func (h *harness) ForecastGangs(ctx context.Context, in ganginfo.ForecastQuery) (ganginfo.ForecastResult, error) {
-	if err := h.call(ctx, "forecasts"); err != nil {
+	if err := h.recordCall(ctx, "forecasts"); err != nil {
 		return ganginfo.ForecastResult{}, err
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	out := ganginfo.ForecastResult{Gangs: make(map[gang.ID]ganginfo.Forecast), Specs: slices.Repeat([]ganginfo.SpecForecast{h.opening}, len(in.Specs))}
+	out := ganginfo.ForecastResult{Gangs: make(map[gang.ID]ganginfo.Forecast), Specs: slices.Repeat([]ganginfo.SpecForecast{h.specForecast}, len(in.Specs))}
 	for _, id := range in.Gangs {
 		if h.gangs[id] != nil {
 			out.Gangs[id] = h.gangForecast
@@ -388,7 +388,7 @@ func (h *harness) ForecastGangs(ctx context.Context, in ganginfo.ForecastQuery) 
 }
 
 func (h *harness) RefusedSizes(ctx context.Context, specs []gang.Spec) (refusals []gang.SizeRefusal, err error) {
-	if err := h.call(ctx, "sizes"); err != nil {
+	if err := h.recordCall(ctx, "sizes"); err != nil {
 		return nil, err
 	}
 	h.mu.Lock()
@@ -402,7 +402,7 @@ func (h *harness) RefusedSizes(ctx context.Context, specs []gang.Spec) (refusals
 }
 
 func (h *harness) Redact(ctx context.Context, id gang.ID) error {
-	err := h.call(ctx, "redact")
+	err := h.recordCall(ctx, "redact")
 	h.locked(func() {
 		if g := h.gangs[id]; g != nil && err == nil {
 			g.Spec = g.Spec.WithoutParams()
@@ -418,11 +418,11 @@ func (h *harness) NormalizeImage(_ context.Context, content []byte, _ video.Size
 func (h *harness) PromptText(_, prompt, _ string) string { return prompt }
 
 func (h *harness) Prompt(ctx context.Context, _, text string, _ []byte) (video.Verdict, error) {
-	return video.Verdict{Flagged: strings.Contains(text, "forbidden")}, h.call(ctx, "moderate "+text)
+	return video.Verdict{Flagged: strings.Contains(text, "forbidden")}, h.recordCall(ctx, "moderate "+text)
 }
 
 func (h *harness) Frames(ctx context.Context, tenant string, _ *moderation.Frames) (video.Verdict, error) {
-	err := h.call(ctx, "moderate frames of "+tenant)
+	err := h.recordCall(ctx, "moderate frames of "+tenant)
 	if err != nil {
 		err = fmt.Errorf("%w: %w", video.ErrNotModerated, err)
 	}
@@ -432,11 +432,11 @@ func (h *harness) Frames(ctx context.Context, tenant string, _ *moderation.Frame
 func (h *harness) inspect(ctx context.Context, file *os.File, _ media.Options) (media.Report, error) {
 	text, err := io.ReadAll(file)
 	report := media.Report{Codec: "mpeg4", Faults: h.faults, Warnings: h.warnings, Thumbnail: []byte("small"), Spritesheet: []byte("many")}
-	return report, errors.Join(err, h.inspectErr, h.call(ctx, "examine "+string(text)))
+	return report, errors.Join(err, h.inspectErr, h.recordCall(ctx, "examine "+string(text)))
 }
 
 func (h *harness) Send(ctx context.Context, s video.Send) video.SendResult {
-	if err := h.call(ctx, "send to "+s.URL); err != nil {
+	if err := h.recordCall(ctx, "send to "+s.URL); err != nil {
 		return video.SendResult{Err: "no answer"}
 	}
 	h.locked(func() {
@@ -446,31 +446,31 @@ func (h *harness) Send(ctx context.Context, s video.Send) video.SendResult {
 }
 
 func (h *harness) Keep(ctx context.Context, r video.Record) error {
-	err := h.call(ctx, "keep")
+	err := h.recordCall(ctx, "keep")
 	h.locked(func() { h.archive[r.ID] = r })
 	return err
 }
 
 func (h *harness) Find(ctx context.Context, id video.ID) (video.Record, error) {
-	if err := h.call(ctx, "find"); err != nil {
+	if err := h.recordCall(ctx, "find"); err != nil {
 		return video.Record{}, err
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if r, is := h.archive[id]; is {
+	if r, ok := h.archive[id]; ok {
 		return r, nil
 	}
 	return video.Record{}, video.ErrNotFound
 }
 
 func (h *harness) Remove(ctx context.Context, r *video.Record) error {
-	err := h.call(ctx, "remove")
+	err := h.recordCall(ctx, "remove")
 	h.locked(func() { delete(h.archive, r.ID) })
 	return err
 }
 
 func (h *harness) Expire(ctx context.Context, _ time.Time) (more bool, err error) {
-	err = h.call(ctx, "expire")
+	err = h.recordCall(ctx, "expire")
 	h.locked(func() {
 		h.expireBatches--
 		more = h.expireBatches > 0
@@ -488,7 +488,7 @@ func (h *harness) until(what string, cond func() bool) {
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-	h.locked(func() { h.t.Fatalf("not within a minute: %s\n%s", what, h.log.String()) })
+	h.locked(func() { h.t.Fatalf("timed out after a minute waiting until %s\n%s", what, h.log.String()) })
 }
 
 // untilLocked is like until, but evaluates the condition with the fakes' mutex held.
@@ -528,14 +528,14 @@ func (h *harness) awaitState(ctx context.Context, id video.ID, want video.State)
 	return v
 }
 
-// stored returns the blob store keys of a video's inputs and outputs.
-func (h *harness) stored(id video.ID) []string {
+// storedKeys returns the blob store keys of a video's inputs and outputs.
+func (h *harness) storedKeys(id video.ID) []string {
 	h.t.Helper()
-	made, err := h.blobs.Keys(h.t.Context(), gang.ResultPrefix(id.GangID()))
-	given, errGiven := h.blobs.Keys(h.t.Context(), video.InputPrefix(id))
-	err = errors.Join(err, errGiven)
+	outputs, err := h.blobs.Keys(h.t.Context(), gang.ResultPrefix(id.GangID()))
+	inputs, inputsErr := h.blobs.Keys(h.t.Context(), video.InputPrefix(id))
+	err = errors.Join(err, inputsErr)
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	return slices.Concat(given, made)
+	return slices.Concat(inputs, outputs)
 }

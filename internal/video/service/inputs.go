@@ -16,8 +16,8 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// storeImages normalizes and stores a request's images before the video exists. After an error,
-// the caller must drop those that were stored.
+// storeImages normalizes and stores a request's images before the video exists. After an error, the caller must call
+// dropImages to remove the images that were stored.
 func (s *Service) storeImages(ctx context.Context, r *video.Record, sub video.Submission) error {
 	if len(sub.Image) > 0 {
 		stored, err := s.storeImage(ctx, r, "input_reference", sub.Image)
@@ -36,8 +36,8 @@ func (s *Service) storeImages(ctx context.Context, r *video.Record, sub video.Su
 	return nil
 }
 
-// storeImage uses a new prefix each time, so that a refused request can remove its images without
-// affecting another request with the same idempotency key.
+// storeImage normalizes and stores one image. It uses a new prefix each time, so that a refused request can remove
+// its images without affecting another request with the same idempotency key.
 func (s *Service) storeImage(ctx context.Context, r *video.Record, field string, content []byte) (gang.Artifact, error) {
 	size, err := video.ParseSize(r.Plan.Size)
 	if err != nil {
@@ -92,11 +92,11 @@ func (s *Service) review(ctx context.Context, a video.Review) (video.Verdict, er
 		if err != nil || verdict.Flagged {
 			break
 		}
-		earlier := verdict.Scores
+		earlierScores := verdict.Scores
 		verdict, err = reviewPair("", new(a.Request.Images[name]))
 		verdict.Image = verdict.Flagged
 		for category, score := range verdict.Scores { // adding categories would break the limit on the record's size
-			verdict.Scores[category] = max(score, earlier[category])
+			verdict.Scores[category] = max(score, earlierScores[category])
 		}
 	}
 	verdict.Stage = "input"

@@ -61,7 +61,7 @@ func TestInputs_ReachTheGangAndAreDeleted(t *testing.T) {
 		if err := h.leader().Delete(ctx, v.ID); err != nil {
 			t.Fatal(err)
 		}
-		h.until("its images are removed", func() bool { return len(h.stored(v.ID)) == 0 })
+		h.until("the video's images are removed", func() bool { return len(h.storedKeys(v.ID)) == 0 })
 	})
 }
 
@@ -79,7 +79,7 @@ func TestInputs_AreModerated(t *testing.T) {
 			if v.Failure.Code != c.code || v.Submitted {
 				t.Errorf("%s: %+v, want %s", c.sub.Key, v.Failure, c.code)
 			}
-			h.until("its images are removed", func() bool { return len(h.stored(v.ID)) == 0 })
+			h.until("the video's images are removed", func() bool { return len(h.storedKeys(v.ID)) == 0 })
 		})
 	}
 }
@@ -88,7 +88,7 @@ func TestInputs_RefusedAndRepeatedRequestsLeaveNoImages(t *testing.T) {
 	withInputs(t, func(ctx context.Context, h *harness) {
 		_, _, err := h.leader().Create(ctx, submissionWithInputs("waves", "a", "corrupt"))
 		if refused, ok := errors.AsType[*gang.RefusedError](err); !ok || refused.Field != "mask" {
-			t.Errorf("with a corrupt image: %v", err)
+			t.Errorf("Create with a corrupt image = %v, want a refusal of the field mask", err)
 		}
 		first, other := submissionWithInputs("waves", "a", "b"), submissionWithInputs("waves", "a", "c")
 		other.Key = first.Key
@@ -96,10 +96,10 @@ func TestInputs_RefusedAndRepeatedRequestsLeaveNoImages(t *testing.T) {
 			t.Error("a retry creates another video")
 		}
 		if _, _, err := h.leader().Create(ctx, other); !errors.Is(err, video.ErrKeyTaken) {
-			t.Errorf("with another image under the same key: %v", err)
+			t.Errorf("Create with a different image and the same key = %v, want ErrKeyTaken", err)
 		}
 		if all, err := h.blobs.Keys(ctx, "inputs/"); len(all) != 2 {
-			t.Errorf("the store has %q, %v", all, err)
+			t.Errorf("the store has %q, %v; want only the accepted video's 2 images", all, err)
 		}
 	})
 }

@@ -13,7 +13,7 @@ import (
 
 // Index lists the archived videos.
 type Index interface {
-	// List returns the videos that follow want.AfterSeq. Unless until is 0, it ends before that Seq.
+	// List returns the videos that follow opts.AfterSeq. Unless until is 0, it stops before the video with that Seq.
 	List(ctx context.Context, opts video.ListOptions, until uint64) (video.ArchivePage, error)
 	// MarkDeleted keeps a deleted video's list position and idempotency key for a day.
 	MarkDeleted(ctx context.Context, r *video.Record) error
@@ -55,10 +55,11 @@ func (s *Service) listArchived(ctx context.Context, opts video.ListOptions, live
 		until = live.Videos[len(live.Videos)-1].Seq
 	}
 	opts.AfterSeq = live.AfterSeq
-	opts.Limit++ // shows whether another page follows
+	opts.Limit++ // the extra video shows whether another page follows
 	return s.cfg.Index.List(ctx, opts, until)
 }
 
+// mergePages merges a page from Consul and a page from the archive into one sorted page of at most opts.Limit videos.
 func mergePages(opts video.ListOptions, page video.Page, archived video.ArchivePage) video.Page {
 	order := func(a, b uint64) int {
 		if opts.Oldest {
@@ -72,7 +73,7 @@ func mergePages(opts video.ListOptions, page video.Page, archived video.ArchiveP
 	slices.SortStableFunc(page.Videos, func(a, b video.View) int { return order(a.Seq, b.Seq) })
 	page.Videos = slices.CompactFunc(page.Videos, func(a, b video.View) bool { return a.ID == b.ID })
 	if archived.Last != "" {
-		// Archived videos that were not searched yet may precede the later ones.
+		// The archive was searched only up to LastSeq. Later videos are dropped, because archived ones may belong before them.
 		page.Videos = slices.DeleteFunc(page.Videos, func(v video.View) bool { return order(v.Seq, archived.LastSeq) > 0 })
 		page.More = true
 		page.Last = archived.Last

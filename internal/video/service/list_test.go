@@ -14,27 +14,27 @@ import (
 func withArchive(t *testing.T, f func(ctx context.Context, h *harness, ids []video.ID)) {
 	runServiceWith(t, func(h *harness) {
 		h.machineConfig.MaxEnded = 2
-		h.indexed = &archive.Videos{Store: h.blobs}
+		h.indexedArchive = &archive.Videos{Store: h.blobs}
 	}, func(ctx context.Context, h *harness) {
 		var ids []video.ID
 		for _, prompt := range strings.Fields("a b c d e") {
 			ids = append(ids, h.awaitState(ctx, h.create(ctx, submission(prompt)).ID, video.Succeeded).ID)
 		}
-		h.until("three are archived", func() bool { return !h.written(video.Key(ids[2])) })
+		h.until("three videos are archived", func() bool { return !h.hasRecord(video.Key(ids[2])) })
 		f(ctx, h, ids)
 	})
 }
 
-// prompts follows all pages of a list, and calls visit with each video.
-func (h *harness) prompts(ctx context.Context, want video.ListOptions, visit func(video.ID)) (prompts string) {
-	for want.Limit = 2; ; {
-		page, err := h.leader().List(ctx, want)
-		if err != nil || page.More && len(page.Videos) != want.Limit {
+// listPrompts follows all pages of a list, and returns the videos' prompts concatenated. It calls visit with each video.
+func (h *harness) listPrompts(ctx context.Context, opts video.ListOptions, visit func(video.ID)) (prompts string) {
+	for opts.Limit = 2; ; {
+		page, err := h.leader().List(ctx, opts)
+		if err != nil || page.More && len(page.Videos) != opts.Limit {
 			h.t.Fatalf("after %q: %d videos, %v", prompts, len(page.Videos), err)
 		}
 		for _, v := range page.Videos {
 			prompts = prompts + v.Request.Prompt
-			want.After = v.ID
+			opts.After = v.ID
 			visit(v.ID)
 		}
 		if !page.More {
@@ -45,12 +45,12 @@ func (h *harness) prompts(ctx context.Context, want video.ListOptions, visit fun
 
 func TestList_CoversTheArchive(t *testing.T) {
 	withArchive(t, func(ctx context.Context, h *harness, _ []video.ID) {
-		for want, prompts := range map[video.ListOptions]string{
+		for opts, want := range map[video.ListOptions]string{
 			{}: "edcba", {Tenant: "a", Oldest: true}: "abcde", {Tenant: "b"}: "",
 			{Status: video.StatusCompleted}: "edcba", {Status: video.StatusFailed}: "", {Status: video.StatusQueued}: "",
 		} {
-			if got := h.prompts(ctx, want, func(video.ID) {}); got != prompts {
-				h.t.Errorf("%+v: got %q, want %q", want, got, prompts)
+			if got := h.listPrompts(ctx, opts, func(video.ID) {}); got != want {
+				h.t.Errorf("%+v: got %q, want %q", opts, got, want)
 			}
 		}
 	})
@@ -58,22 +58,22 @@ func TestList_CoversTheArchive(t *testing.T) {
 
 func TestList_ContinuesAfterADeletedVideo(t *testing.T) {
 	withArchive(t, func(ctx context.Context, h *harness, ids []video.ID) {
-		deleted := h.prompts(ctx, video.ListOptions{Tenant: "a"}, func(id video.ID) {
+		deleted := h.listPrompts(ctx, video.ListOptions{Tenant: "a"}, func(id video.ID) {
 			if err := h.leader().Delete(ctx, id); err != nil {
 				h.t.Error(err)
 			}
 		})
-		if left := h.prompts(ctx, video.ListOptions{}, func(video.ID) {}); deleted != "edcba" || left != "" {
-			h.t.Errorf("deleted %q, and %q is left", deleted, left)
+		if left := h.listPrompts(ctx, video.ListOptions{}, func(video.ID) {}); deleted != "edcba" || left != "" {
+			h.t.Errorf("deleted %q, and %q is left; want all five deleted, newest first", deleted, left)
 		}
 		if keys, err := h.blobs.Keys(ctx, "index/ended-videos/"); err != nil || len(keys) > 0 {
-			h.t.Errorf("the index has %v, %v", keys, err)
+			h.t.Errorf("the index has %v, %v; want no keys", keys, err)
 		}
 		if _, err := h.leader().List(ctx, video.ListOptions{Tenant: "b", After: ids[0], Limit: 1}); !errors.Is(err, video.ErrNotFound) {
-			h.t.Errorf("after another tenant's video: %v", err)
+			h.t.Errorf("List after another tenant's video = %v, want ErrNotFound", err)
 		}
 		if _, _, err := h.leader().Create(ctx, submission("a")); !errors.Is(err, video.ErrKeyTaken) {
-			h.t.Errorf("the key of a deleted video: %v", err)
+			h.t.Errorf("Create with a deleted video's key = %v, want ErrKeyTaken", err)
 		}
 	})
 }
@@ -85,11 +85,11 @@ func (unavailableIndex) List(ctx context.Context, _ video.ListOptions, _ uint64)
 	return video.ArchivePage{}, ctx.Err()
 }
 
-func TestList_DuringAnOutage(t *testing.T) {
+func TestList_ReportsUnavailableArchive(t *testing.T) {
 	withArchive(t, func(ctx context.Context, h *harness, _ []video.ID) {
 		h.leader().cfg.Index = unavailableIndex{}
 		if page, err := h.leader().List(ctx, video.ListOptions{Limit: 10}); err != nil || len(page.Videos) != 2 || !page.ArchiveUnavailable {
-			h.t.Errorf("got %d videos, %t, %v", len(page.Videos), page.ArchiveUnavailable, err)
+			h.t.Errorf("got %d videos, ArchiveUnavailable = %t, %v; want 2 and true", len(page.Videos), page.ArchiveUnavailable, err)
 		}
 	})
 }
@@ -103,10 +103,10 @@ func TestArchive_KeepsOnlyTheKeyOfADeletedVideo(t *testing.T) {
 			h.t.Fatal(err)
 		}
 		if _, err := s.Video(ctx, id); !errors.Is(err, video.ErrNotFound) {
-			h.t.Errorf("look up: %v", err)
+			h.t.Errorf("Video = %v, want ErrNotFound", err)
 		}
 		if _, _, err := s.Create(ctx, sub); !errors.Is(err, video.ErrKeyTaken) {
-			h.t.Errorf("retry: %v", err)
+			h.t.Errorf("Create with the same key = %v, want ErrKeyTaken", err)
 		}
 	})
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-func TestDeletingAVideoRemovesItsLogs(t *testing.T) {
+func TestDelete_RemovesLogs(t *testing.T) {
 	runService(t, func(ctx context.Context, h *harness) {
 		v := h.awaitState(ctx, h.create(ctx, submission("a calm sea")).ID, video.Succeeded)
 		upload := func(id gang.ID) string {
@@ -32,7 +32,7 @@ func TestDeletingAVideoRemovesItsLogs(t *testing.T) {
 		}
 		h.until("the log is removed", onlyOther)
 		upload(v.ID.GangID())
-		time.Sleep(25 * time.Hour) // virtual
+		time.Sleep(25 * time.Hour) // virtual time
 		h.until("a late upload is removed", onlyOther)
 	})
 }

@@ -24,15 +24,15 @@ const (
 	numTaskKinds
 )
 
-// workers is the maximum number of concurrent tasks of each kind.
-var workers = [numTaskKinds]int{reviewTask: 64, submitTask: 32, cancelTask: 32, validationTask: math.MaxInt, lookupTask: 32, blobTask: 32, webhookTask: 512}
+// workerLimits is the maximum number of concurrent tasks of each kind.
+var workerLimits = [numTaskKinds]int{reviewTask: 64, submitTask: 32, cancelTask: 32, validationTask: math.MaxInt, lookupTask: 32, blobTask: 32, webhookTask: 512}
 
 // pool runs slow tasks outside the state machine's loop. Its queues have no limit, because the number of videos bounds them.
 //
 // Invariant: at most one task per video runs at a time, and at most workers[k] tasks of kind k.
 type pool struct {
-	ctx  context.Context
-	done sync.WaitGroup
+	ctx   context.Context
+	tasks sync.WaitGroup
 
 	mu      sync.Mutex
 	waiting [numTaskKinds][]task
@@ -57,21 +57,21 @@ func (p *pool) add(t task) {
 
 // start launches the waiting tasks of a kind, while it has free workers and their videos are idle. The caller holds mu.
 func (p *pool) start(k taskKind) {
-	for p.running[k] < workers[k] && p.ctx.Err() == nil {
+	for p.running[k] < workerLimits[k] && p.ctx.Err() == nil {
 		i := slices.IndexFunc(p.waiting[k], func(t task) bool { return !p.busy[t.video] })
 		if i < 0 {
 			return
 		}
-		all := p.waiting[k]
-		t := all[i]
-		copy(all[1:], all[:i]) // shift the few tasks before it, rather than the many after it
-		p.waiting[k] = all[1:]
-		all[0] = task{}
+		queue := p.waiting[k]
+		t := queue[i]
+		copy(queue[1:], queue[:i]) // shift the few tasks before it, rather than the many after it
+		p.waiting[k] = queue[1:]
+		queue[0] = task{}
 		p.running[k]++
 		if t.video != "" {
 			p.busy[t.video] = true
 		}
-		p.done.Go(func() {
+		p.tasks.Go(func() {
 			t.do(p.ctx)
 			p.finish(t)
 		})
@@ -91,13 +91,13 @@ func (p *pool) finish(t task) {
 // wait blocks until all tasks have returned, and returns false if the timeout passes first. A task must change
 // nothing once its context has ended, and one that ignores its context must not keep this agent from leading again.
 func (p *pool) wait(timeout time.Duration) bool {
-	ended := make(chan struct{})
+	allReturned := make(chan struct{})
 	go func() {
-		p.done.Wait()
-		close(ended)
+		p.tasks.Wait()
+		close(allReturned)
 	}()
 	select {
-	case <-ended:
+	case <-allReturned:
 		return true
 	case <-time.After(timeout):
 		return false

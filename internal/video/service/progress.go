@@ -34,17 +34,18 @@ var phases = [...]struct {
 const (
 	// startupPixels expresses a decoder's startup time as the number of pixels that it could decode in that time.
 	startupPixels = 30e6
-	// assumedPixelTime is the decoding time per pixel, in nanoseconds, that is assumed until one has been measured.
-	assumedPixelTime = 5
+	// assumedNanosPerPixel is the decoding time per pixel, in nanoseconds, that is assumed until one has been measured.
+	assumedNanosPerPixel = 5
 )
 
+// pixelsOf returns the cost of decoding a planned video, as a number of pixels.
 func pixelsOf(p *video.Plan) float64 {
 	size, _ := video.ParseSize(p.Size) // validate reports an invalid size
 	return startupPixels + float64(size.Width*size.Height*p.Frames)
 }
 
-// progress is the state of one video's validation. The tracker's mutex guards phase and since.
-type progress struct {
+// validationProgress is the state of one video's validation. The tracker's mutex guards phase and since.
+type validationProgress struct {
 	rank    priority.Rank
 	started time.Time
 	pixels  float64
@@ -58,9 +59,9 @@ type tracker struct {
 	gauge *prometheus.GaugeVec
 
 	mu             sync.Mutex
-	videos         map[video.ID]*progress
-	pixelTime      float64
-	moderationTime map[int]time.Duration // by tier, including the wait for the classifier
+	videos         map[video.ID]*validationProgress
+	nanosPerPixel  float64
+	moderationTime map[int]time.Duration // keyed by tier; includes the wait for the classifier
 	unplayable     map[string]string
 }
 
@@ -68,48 +69,49 @@ func newTracker(gauge *prometheus.GaugeVec) *tracker {
 	for _, p := range phases {
 		gauge.WithLabelValues(p.label)
 	}
-	return &tracker{gauge: gauge, videos: make(map[video.ID]*progress), moderationTime: make(map[int]time.Duration), unplayable: make(map[string]string)}
+	return &tracker{gauge: gauge, videos: make(map[video.ID]*validationProgress), moderationTime: make(map[int]time.Duration), unplayable: make(map[string]string)}
 }
 
-func (t *tracker) count(v *progress, n float64) {
+func (t *tracker) addToGauge(v *validationProgress, n float64) {
 	t.gauge.WithLabelValues(phases[v.phase].label).Add(n)
 }
 
-func (t *tracker) add(id video.ID, rank priority.Rank, plan *video.Plan, cancel func()) *progress {
+func (t *tracker) add(id video.ID, rank priority.Rank, plan *video.Plan, cancel func()) *validationProgress {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	v := &progress{rank: rank, started: time.Now(), pixels: pixelsOf(plan), cancel: cancel}
+	v := &validationProgress{rank: rank, started: time.Now(), pixels: pixelsOf(plan), cancel: cancel}
 	t.videos[id] = v
-	t.count(v, 1)
+	t.addToGauge(v, 1)
 	return v
 }
 
-func (t *tracker) enter(v *progress, next phase) {
+// enter moves a validation to its next phase, and adds the duration of the finished phase to the moving averages.
+func (t *tracker) enter(v *validationProgress, next phase) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if v.cancel == nil {
 		return
 	}
 	if took := time.Since(v.since); next == moderating {
-		t.pixelTime = priority.MovingAverage(t.pixelTime, float64(took)/v.pixels)
+		t.nanosPerPixel = priority.MovingAverage(t.nanosPerPixel, float64(took)/v.pixels)
 	} else if next == storing && v.phase == moderating {
 		t.moderationTime[v.rank.Tier] = priority.MovingAverage(t.moderationTime[v.rank.Tier], took)
 	}
-	t.count(v, -1)
+	t.addToGauge(v, -1)
 	v.phase = next
 	v.since = time.Now()
-	t.count(v, 1)
+	t.addToGauge(v, 1)
 }
 
 // decodeTime returns a video's expected decoding time, at the measured or the assumed speed, whichever is slower.
-func (t *tracker) decodeTime(v *progress) time.Duration {
+func (t *tracker) decodeTime(v *validationProgress) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return time.Duration(max(t.pixelTime, assumedPixelTime) * v.pixels)
+	return time.Duration(max(t.nanosPerPixel, assumedNanosPerPixel) * v.pixels)
 }
 
 // remove cancels a validation and stops tracking it. If v is nil, it removes the video's current validation, if any.
-func (t *tracker) remove(id video.ID, v *progress) {
+func (t *tracker) remove(id video.ID, v *validationProgress) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	v = cmp.Or(v, t.videos[id])
@@ -119,7 +121,7 @@ func (t *tracker) remove(id video.ID, v *progress) {
 	if t.videos[id] == v {
 		delete(t.videos, id)
 	}
-	t.count(v, -1)
+	t.addToGauge(v, -1)
 	v.cancel()
 	v.cancel = nil
 }
@@ -151,11 +153,11 @@ func (s *Service) forecastValidation(r *video.Record) (cause video.Cause, remain
 	t := s.validations
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	v := cmp.Or(t.videos[r.ID], &progress{rank: s.rank(&r.Plan, r.Expiry(), r.Seq), pixels: pixelsOf(&r.Plan)})
+	v := cmp.Or(t.videos[r.ID], &validationProgress{rank: s.rank(&r.Plan, r.Expiry(), r.Seq), pixels: pixelsOf(&r.Plan)})
 	_, admission := s.admission.Backlog(v.rank)
 	durations := [len(phases)]time.Duration{
 		awaitingAdmission: admission, awaitingDecoder: s.decoders.Delay(v.rank),
-		decoding: time.Duration(cmp.Or(t.pixelTime, assumedPixelTime) * v.pixels), moderating: t.moderationTime[v.rank.Tier],
+		decoding: time.Duration(cmp.Or(t.nanosPerPixel, assumedNanosPerPixel) * v.pixels), moderating: t.moderationTime[v.rank.Tier],
 	}
 	if v.phase >= decoding {
 		durations[v.phase] = max(0, durations[v.phase]-time.Since(v.since))

@@ -11,8 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// offerWideModel replaces the catalog with a model that needs 16 GPUs to meet its target.
-func offerWideModel(h *harness) {
+// useLargeModel replaces the catalog with a model that needs 16 GPUs to meet its target.
+func useLargeModel(h *harness) {
 	model := catalog.Models[0]
 	took := map[int]time.Duration{4: 19 * time.Minute, 8: 10 * time.Minute, 16: 4 * time.Minute}
 	model.Measured = video.RunTimeTable{{Size: model.Sizes[0], Seconds: 2, Took: took}}
@@ -32,7 +32,7 @@ func TestEstimate_UsesTheLargestCountThatCanRun(t *testing.T) {
 		4:  {4, 19 * time.Minute},
 	} {
 		runServiceWith(t, func(h *harness) { h.maxGPUs = maxGPUs }, func(ctx context.Context, h *harness) {
-			offerWideModel(h)
+			useLargeModel(h)
 			quoted, err := h.leader().Estimate(ctx, "a", &video.Request{Prompt: "a boat"})
 			if err != nil {
 				t.Fatal(err)
@@ -51,7 +51,7 @@ func TestEstimate_UsesTheLargestCountThatCanRun(t *testing.T) {
 
 func TestEstimate_RefusesAModelThatCannotRun(t *testing.T) {
 	runServiceWith(t, func(h *harness) { h.maxGPUs = 2 }, func(ctx context.Context, h *harness) {
-		offerWideModel(h)
+		useLargeModel(h)
 		_, quoted := h.leader().Estimate(ctx, "a", &video.Request{Prompt: "a boat"})
 		_, _, created := h.leader().Create(ctx, submission("a boat"))
 		for _, err := range []error{quoted, created} {

@@ -7,7 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-func TestDeletionRedactsTheGangDespiteFailures(t *testing.T) {
+func TestDelete_RedactsGangDespiteFailures(t *testing.T) {
 	for _, state := range []video.State{video.Running, video.Succeeded} {
 		runService(t, func(ctx context.Context, h *harness) {
 			id := h.awaitState(ctx, h.create(ctx, submission("a calm sea")).ID, state).ID
@@ -20,14 +20,14 @@ func TestDeletionRedactsTheGangDespiteFailures(t *testing.T) {
 	}
 }
 
-func TestAnArchivedVideoStaysUntilItsGangIsRedacted(t *testing.T) {
+func TestDelete_KeepsArchivedVideoUntilGangIsRedacted(t *testing.T) {
 	runServiceWith(t, func(h *harness) {
 		h.machineConfig.MaxEnded = 1
 		h.fails["redact"] = 1
 	}, func(ctx context.Context, h *harness) {
 		id := h.awaitState(ctx, h.create(ctx, submission("first")).ID, video.Succeeded).ID
 		h.create(ctx, submission("second"))
-		h.until("it is archived", func() bool { return !h.written(video.Key(id)) })
+		h.until("the first video is archived", func() bool { return !h.hasRecord(video.Key(id)) })
 		if first, second := h.leader().Delete(ctx, id), h.leader().Delete(ctx, id); first == nil || second != nil {
 			h.t.Errorf("got %v and %v, want a failure and a success", first, second)
 		}

@@ -23,15 +23,15 @@ const storeTimeout = 5 * time.Second
 // Create accepts a video, and returns once it is durable. An error is a *gang.RefusedError or a *video.LimitError, or
 // wraps video.ErrKeyTaken, gang.ErrOverloaded or gang.ErrNotLeading.
 func (s *Service) Create(ctx context.Context, sub video.Submission) (v video.View, receipt video.Receipt, err error) {
-	t, err := s.currentTerm()
+	run, err := s.currentRun()
 	if err != nil {
 		return v, receipt, err
 	}
-	r, err := s.newRecord(ctx, t, sub)
+	r, err := s.newRecord(ctx, run, sub)
 	if err != nil {
 		return v, receipt, err
 	}
-	if t.corrupt[video.Key(r.ID)] {
+	if run.corrupt[video.Key(r.ID)] {
 		return v, receipt, fmt.Errorf("create video: %w by a video with a corrupt record: use a new key", video.ErrKeyTaken)
 	}
 	if sub.Key != "" {
@@ -52,20 +52,20 @@ func (s *Service) Create(ctx context.Context, sub video.Submission) (v video.Vie
 		s.dropImages(ctx, r)
 		return v, receipt, err
 	}
-	resp, err := s.callInTerm(ctx, t, func(reply int) video.Input {
-		return video.Create{Record: *r, Retry: sub.Retry, Keyless: sub.Key == "", OverBudget: overBudget, ReplyID: reply}
+	resp, err := s.callInRun(ctx, run, func(replyID int) video.Input {
+		return video.Create{Record: *r, Retry: sub.Retry, Keyless: sub.Key == "", OverBudget: overBudget, ReplyID: replyID}
 	})
 	switch {
 	case err == nil && !resp.Replayed:
 		s.cfg.Metrics.accepted.Inc()
-	case !errors.Is(err, gang.ErrOutcomeUnknown) && ctx.Err() == nil: // otherwise the video may exist, and need its images
+	case !errors.Is(err, gang.ErrOutcomeUnknown) && ctx.Err() == nil: // otherwise the video may exist, and would need its images
 		s.dropImages(ctx, r)
 	}
 	return resp.Video, video.Receipt{Replayed: resp.Replayed, Allowance: resp.Allowance}, err
 }
 
 // newRecord returns the record of a new video, with its ID, plan and seed.
-func (s *Service) newRecord(ctx context.Context, t *term, sub video.Submission) (*video.Record, error) {
+func (s *Service) newRecord(ctx context.Context, run *loopRun, sub video.Submission) (*video.Record, error) {
 	r := &video.Record{Tenant: sub.Tenant, Request: sub.WithImages()}
 	plan, err := s.Estimate(ctx, sub.Tenant, &r.Request)
 	if err != nil {
@@ -78,7 +78,7 @@ func (s *Service) newRecord(ctx context.Context, t *term, sub video.Submission) 
 	if key == "" {
 		key = fmt.Sprintf("drawn %x", random)
 	}
-	r.ID = video.NewID(t.leadership.SealKey(), sub.Tenant, key)
+	r.ID = video.NewID(run.leadership.SealKey(), sub.Tenant, key)
 	r.Sum = r.Request.Sum(sub.Tenant)
 	r.Plan = *plan
 	r.Plan.Gang.Submitter = sub.Owner.Token
@@ -88,7 +88,7 @@ func (s *Service) newRecord(ctx context.Context, t *term, sub video.Submission) 
 		r.Seed = *r.Request.Seed
 	}
 	if r.Request.Webhook != "" {
-		r.WebhookSecret = s.RequestSecret(t.leadership.SealKey(), sub.Tenant)
+		r.WebhookSecret = s.RequestSecret(run.leadership.SealKey(), sub.Tenant)
 	}
 	return r, nil
 }
@@ -129,15 +129,15 @@ func (s *Service) findArchived(ctx context.Context, id video.ID) (video.Record, 
 // Cancel cancels a video. replayed is true if cancellation had already been requested. The error wraps
 // video.ErrNotFound, or video.ErrEnded if it is too late.
 func (s *Service) Cancel(ctx context.Context, id video.ID) (v video.View, replayed bool, err error) {
-	resp, err := s.call(ctx, func(reply int) video.Input { return video.Cancel{ID: id, ReplyID: reply} })
+	resp, err := s.call(ctx, func(replyID int) video.Input { return video.Cancel{ID: id, ReplyID: replyID} })
 	return resp.Video, resp.Replayed, err
 }
 
 // Delete deletes a video from Consul or from the archive.
 func (s *Service) Delete(ctx context.Context, id video.ID) error {
-	resp, err := s.call(ctx, func(reply int) video.Input { return video.Delete{ID: id, ReplyID: reply} })
+	resp, err := s.call(ctx, func(replyID int) video.Input { return video.Delete{ID: id, ReplyID: replyID} })
 	if err == nil && resp.Video.State.Terminal() {
-		// Normally the prompt is gone before the response. If not, Erase retries until it is.
+		// This normally removes the prompt before the response. If it fails, the Erase task retries until it succeeds.
 		ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 		defer cancel()
 		_ = s.cfg.Gangs.Redact(ctx, id.GangID())
@@ -182,16 +182,16 @@ func (s *Service) Usage(ctx context.Context, tenant string) (video.UsageReport, 
 
 // SignLink returns the signature of a download link for one file of a video.
 func (s *Service) SignLink(id video.ID, variant string, expires int64) (string, error) {
-	t, err := s.currentTerm()
+	run, err := s.currentRun()
 	if err != nil {
 		return "", err
 	}
-	return video.SignLink(t.leadership.SealKey(), id, variant, expires), nil
+	return video.SignLink(run.leadership.SealKey(), id, variant, expires), nil
 }
 
 // Open returns a seekable reader for one of a video's files. The error wraps video.ErrNotFound if the file is gone.
-func (s *Service) Open(ctx context.Context, resp gang.Artifact) (io.ReadSeekCloser, error) {
-	r, err := s.cfg.Blobs.Open(ctx, resp.Key)
+func (s *Service) Open(ctx context.Context, file gang.Artifact) (io.ReadSeekCloser, error) {
+	r, err := s.cfg.Blobs.Open(ctx, file.Key)
 	if errors.Is(err, blob.ErrNotFound) {
 		return nil, fmt.Errorf("%w: %w", err, video.ErrNotFound)
 	}
@@ -204,29 +204,29 @@ func (s *Service) Watch(id video.ID) (changed <-chan struct{}, stop func(), err 
 }
 
 // call sends a request to the state machine of the current term, and waits for the response.
-func (s *Service) call(ctx context.Context, in func(reply int) video.Input) (video.Response, error) {
-	t, err := s.currentTerm()
+func (s *Service) call(ctx context.Context, in func(replyID int) video.Input) (video.Response, error) {
+	run, err := s.currentRun()
 	if err != nil {
 		return video.Response{}, err
 	}
-	return s.callInTerm(ctx, t, in)
+	return s.callInRun(ctx, run, in)
 }
 
-func (s *Service) callInTerm(ctx context.Context, t *term, in func(reply int) video.Input) (video.Response, error) {
-	reply, response, err := t.replies.Expect()
+func (s *Service) callInRun(ctx context.Context, run *loopRun, in func(replyID int) video.Input) (video.Response, error) {
+	replyID, response, err := run.replies.Expect()
 	if err != nil {
 		return video.Response{}, err
 	}
-	defer t.replies.Drop(reply)
+	defer run.replies.Drop(replyID)
 	timeout := time.NewTimer(enqueueTimeout)
 	defer timeout.Stop()
 	select {
-	case t.requests <- in(reply):
+	case run.requests <- in(replyID):
 	case <-timeout.C:
 		return video.Response{}, fmt.Errorf("the request timed out after %s in the write queue and was not processed: %w", enqueueTimeout, gang.ErrOverloaded)
 	case <-ctx.Done():
 		return video.Response{}, ctx.Err()
-	case <-t.ctx.Done():
+	case <-run.ctx.Done():
 		return video.Response{}, gang.ErrNotLeading
 	}
 	select {
@@ -243,7 +243,7 @@ func (s *Service) callInTerm(ctx context.Context, t *term, in func(reply int) vi
 
 // read runs a query on the loop's goroutine between two steps, so that it sees only committed state.
 func read[T any](ctx context.Context, s *Service, query func(*video.StateMachine) (T, error)) (T, error) {
-	t, err := s.currentTerm()
+	run, err := s.currentRun()
 	if err != nil {
 		var zero T
 		return zero, err
@@ -252,22 +252,22 @@ func read[T any](ctx context.Context, s *Service, query func(*video.StateMachine
 		value T
 		err   error
 	}
-	r, err := readInTerm(ctx, t, func(m *video.StateMachine) result {
+	r, err := readInRun(ctx, run, func(m *video.StateMachine) result {
 		value, err := query(m)
 		return result{value, err}
 	})
 	return r.value, errors.Join(r.err, err)
 }
 
-func readInTerm[T any](ctx context.Context, t *term, query func(*video.StateMachine) T) (T, error) {
+func readInRun[T any](ctx context.Context, run *loopRun, query func(*video.StateMachine) T) (T, error) {
 	result := make(chan T, 1)
 	var zero T
 	select {
-	case t.queries <- func(m *video.StateMachine) { result <- query(m) }:
+	case run.queries <- func(m *video.StateMachine) { result <- query(m) }:
 		return <-result, nil
 	case <-ctx.Done():
 		return zero, ctx.Err()
-	case <-t.ctx.Done():
+	case <-run.ctx.Done():
 		return zero, gang.ErrNotLeading
 	}
 }

@@ -18,7 +18,7 @@ func TestCreate_RespondsOnlyAfterCommit(t *testing.T) {
 		h.create(ctx, submission("a calm sea"))
 		hold := make(chan struct{})
 		answered := make(chan video.ID, 1)
-		h.locked(func() { h.hold = hold })
+		h.locked(func() { h.commitGate = hold })
 		go func() {
 			v, _, err := h.leader().Create(ctx, submission("a storm"))
 			if err != nil {
@@ -32,12 +32,12 @@ func TestCreate_RespondsOnlyAfterCommit(t *testing.T) {
 			t.Fatal("Create returned before its commit")
 		default:
 		}
-		if h.called("moderate a storm") > 0 {
-			t.Error("it is moderated before it is written")
+		if h.callCount("moderate a storm") > 0 {
+			t.Error("the video was moderated before its record was committed")
 		}
-		h.locked(func() { h.hold = nil })
+		h.locked(func() { h.commitGate = nil })
 		close(hold)
-		if id := <-answered; !h.written(video.Key(id)) {
+		if id := <-answered; !h.hasRecord(video.Key(id)) {
 			t.Errorf("there is no record of %s", id)
 		}
 	})
@@ -58,7 +58,7 @@ func TestService_RefusesRequestsWhenNotLeading(t *testing.T) {
 		"register":   s.Register(ctx, video.Endpoint{}),
 		"unregister": s.Unregister(ctx, "e"),
 		"resend":     s.Resend(ctx, "d"),
-		"mail":       func() error { _, err := s.Webhooks(ctx, "a"); return err }(),
+		"webhooks":   func() error { _, err := s.Webhooks(ctx, "a"); return err }(),
 	} {
 		if !errors.Is(err, gang.ErrNotLeading) || errors.Is(err, gang.ErrOutcomeUnknown) {
 			t.Errorf("%s: %v", name, err)
@@ -69,7 +69,7 @@ func TestService_RefusesRequestsWhenNotLeading(t *testing.T) {
 func TestCreate_RefusesRequestsWhenOverloaded(t *testing.T) {
 	runService(t, func(ctx context.Context, h *harness) {
 		hold := make(chan struct{})
-		h.locked(func() { h.hold = hold })
+		h.locked(func() { h.commitGate = hold })
 		outcomes := make(chan error, maxRequests+10)
 		for i := range cap(outcomes) {
 			go func() {
@@ -79,9 +79,9 @@ func TestCreate_RefusesRequestsWhenOverloaded(t *testing.T) {
 				outcomes <- err
 			}()
 		}
-		time.Sleep(enqueueTimeout) // virtual
+		time.Sleep(enqueueTimeout) // virtual time
 		synctest.Wait()
-		h.locked(func() { h.hold = nil })
+		h.locked(func() { h.commitGate = nil })
 		close(hold)
 		refused := 0
 		for range cap(outcomes) {
@@ -92,7 +92,7 @@ func TestCreate_RefusesRequestsWhenOverloaded(t *testing.T) {
 			}
 		}
 		if refused < cap(outcomes)-maxStepInputs || refused == cap(outcomes) {
-			t.Errorf("%d of %d are refused", refused, cap(outcomes))
+			t.Errorf("%d of %d requests were refused, want all except those of one step", refused, cap(outcomes))
 		}
 		h.create(ctx, submission("the sea after it"))
 	})
@@ -107,17 +107,17 @@ func TestCreate_RemovesImagesOfRefusedRequests(t *testing.T) {
 		id := h.create(ctx, sub).ID
 		again, receipt, err := h.leader().Create(ctx, sub)
 		if err != nil || again.ID != id || !receipt.Replayed {
-			t.Errorf("retry: %s, %+v, %v", again.ID, receipt, err)
+			t.Errorf("retry = %s, %+v, %v; want a replay of the original video", again.ID, receipt, err)
 		}
 		other := sub
 		other.Request.Prompt = "a storm"
 		if _, _, err := h.leader().Create(ctx, other); !errors.Is(err, video.ErrKeyTaken) {
-			t.Errorf("a different request with the same key: %v", err)
+			t.Errorf("a different request with the same key: %v, want ErrKeyTaken", err)
 		}
 		other.Key = "another"
 		var limit *video.LimitError
 		if _, _, err := h.leader().Create(ctx, other); !errors.As(err, &limit) {
-			t.Errorf("one too many: %v", err)
+			t.Errorf("Create beyond the tenant's limit = %v, want a LimitError", err)
 		}
 		all, err := h.blobs.Keys(ctx, "inputs/")
 		if v, _ := h.leader().Video(ctx, id); err != nil || len(all) != 1 || all[0] != v.Request.Image.Key {
@@ -130,32 +130,32 @@ func TestArchive_FindsVideoByIdempotencyKey(t *testing.T) {
 	runServiceWith(t, func(h *harness) { h.machineConfig.MaxEnded = 1 }, func(ctx context.Context, h *harness) {
 		first := h.awaitState(ctx, h.create(ctx, submission("a calm sea")).ID, video.Succeeded)
 		h.awaitState(ctx, h.create(ctx, submission("a storm")).ID, video.Succeeded)
-		h.until("the first is archived", func() bool { return !h.written(video.Key(first.ID)) })
+		h.until("the first video is archived", func() bool { return !h.hasRecord(video.Key(first.ID)) })
 		if v, err := h.leader().Video(ctx, first.ID); err != nil || v.State != video.Succeeded {
-			t.Errorf("it is %s, %v", v.State, err)
+			t.Errorf("the archived video is %s, %v; want succeeded", v.State, err)
 		}
 		for tenant, want := range map[string]error{first.Tenant: nil, "": nil, "another": video.ErrNotFound} {
 			page, err := h.leader().List(ctx, video.ListOptions{Tenant: tenant, After: first.ID, Oldest: true, Limit: 10})
 			if !errors.Is(err, want) || want == nil && len(page.Videos) != 1 {
-				t.Errorf("the page after it for tenant %q has %d videos, %v", tenant, len(page.Videos), err)
+				t.Errorf("the page after the archived video for tenant %q has %d videos, %v", tenant, len(page.Videos), err)
 			}
 		}
 		if v, receipt, err := h.leader().Create(ctx, submission("a calm sea")); err != nil || !receipt.Replayed || v.ID != first.ID {
-			t.Errorf("retry: %s, %+v, %v", v.ID, receipt, err)
+			t.Errorf("retry = %s, %+v, %v; want a replay of the original video", v.ID, receipt, err)
 		}
 		other := submission("a calm sea")
 		other.Request.Prompt = "another sea"
 		if _, _, err := h.leader().Create(ctx, other); !errors.Is(err, video.ErrKeyTaken) {
-			t.Errorf("a different request with the same key: %v", err)
+			t.Errorf("a different request with the same key: %v, want ErrKeyTaken", err)
 		}
 		h.locked(func() { h.hangs["find"] = true })
 		start := time.Now()
 		if _, _, err := h.leader().Create(ctx, submission("a new sea")); !errors.Is(err, gang.ErrNotNow) || time.Since(start) > storeTimeout {
-			t.Errorf("while the archive hangs, after %s: %v", time.Since(start), err)
+			t.Errorf("Create with a hung archive took %s and returned %v, want ErrNotNow within storeTimeout", time.Since(start), err)
 		}
 		h.locked(func() { h.hangs["find"] = false })
 		if err := h.leader().Delete(ctx, first.ID); err != nil || h.isArchived(first.ID) {
-			t.Errorf("deleted: %v, it is in the archive: %t", err, h.isArchived(first.ID))
+			t.Errorf("Delete = %v, still archived = %t; want nil and false", err, h.isArchived(first.ID))
 		}
 	})
 }
@@ -167,7 +167,7 @@ func TestDelete_RemovesFilesAndArchivedCopy(t *testing.T) {
 			sub.Image = []byte("a picture")
 			v := h.awaitState(ctx, h.create(ctx, sub).ID, video.Succeeded)
 			h.locked(func() {
-				if archived { // and still in Consul, as after a crash between the two writes
+				if archived { // also still in Consul, as after a crash between the two writes
 					h.archive[v.ID] = v.Record
 				}
 				h.fails["find"] = 2
@@ -176,11 +176,11 @@ func TestDelete_RemovesFilesAndArchivedCopy(t *testing.T) {
 				t.Fatal(err)
 			}
 			if _, err := h.leader().Video(ctx, v.ID); !errors.Is(err, video.ErrNotFound) {
-				t.Errorf("while its files are removed it is found: %v", err)
+				t.Errorf("Video during the removal of its files = %v, want ErrNotFound", err)
 			}
-			h.until("all is removed", func() bool { return len(h.stored(v.ID)) == 0 && !h.isArchived(v.ID) })
+			h.until("the files and the archived copy are removed", func() bool { return len(h.storedKeys(v.ID)) == 0 && !h.isArchived(v.ID) })
 			if err := h.leader().Delete(ctx, v.ID); !errors.Is(err, video.ErrNotFound) {
-				t.Errorf("deleted again: %v", err)
+				t.Errorf("second Delete = %v, want ErrNotFound", err)
 			}
 		})
 	}
@@ -202,11 +202,11 @@ func TestDelete_BlocksLatePublication(t *testing.T) {
 		})
 		late := video.Publish{ID: id, Files: video.Files{Video: gang.Artifact{Key: "late"}}}
 		if err := h.leader().publish(ctx, gang.Fence{Epoch: 1, Index: 1}, late); !errors.Is(err, blob.ErrAlreadyPublished) {
-			t.Errorf("published late: %v", err)
+			t.Errorf("a late publication = %v, want ErrAlreadyPublished", err)
 		}
-		time.Sleep(25 * time.Hour) // virtual
+		time.Sleep(25 * time.Hour) // virtual time
 		h.until("the key is free", func() bool {
-			return errors.Is(h.blobs.ReadManifest(ctx, video.ManifestKey(id), new(video.Manifest)), blob.ErrNotFound) && !h.written(video.Key(id))
+			return errors.Is(h.blobs.ReadManifest(ctx, video.ManifestKey(id), new(video.Manifest)), blob.ErrNotFound) && !h.hasRecord(video.Key(id))
 		})
 	})
 }
@@ -220,15 +220,15 @@ func TestPublish_KeepsManifestOfEarlierLeader(t *testing.T) {
 		second := gang.Fence{Epoch: 1, Index: 2}
 		for _, fence := range []gang.Fence{first, first, second} {
 			if err := s.publish(ctx, fence, video.Publish{ID: id, Files: files}); err != nil {
-				t.Errorf("published in term %v: %v", fence, err)
+				t.Errorf("publish in term %v = %v, want nil", fence, err)
 			}
 		}
 		var m video.Manifest
 		if err := h.blobs.ReadManifest(ctx, video.ManifestKey(id), &m); err != nil || m.Fence != first {
-			t.Errorf("the manifest has the fence %v, %v", m.Fence, err)
+			t.Errorf("the manifest has the fence %v, %v; want the first leader's", m.Fence, err)
 		}
 		if err := s.publish(ctx, second, video.Publish{ID: id, Files: video.Files{Video: gang.Artifact{Key: "two"}}}); !errors.Is(err, blob.ErrAlreadyPublished) {
-			t.Errorf("another file: %v", err)
+			t.Errorf("publishing a different file = %v, want ErrAlreadyPublished", err)
 		}
 	})
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// onS3 returns a service that stores its files on S3, and a video to publish. The next write takes effect, but its
-// response is lost.
-func onS3(t *testing.T) (*Service, video.Publish) {
+// newS3Service returns a service that stores its files on a fake S3, and a video to publish. The next write takes
+// effect, but its response is lost.
+func newS3Service(t *testing.T) (*Service, video.Publish) {
 	server := blobtest.NewS3(t)
 	store, err := blob.Open(t.Context(), server.URL)
 	if err != nil {
@@ -30,8 +30,8 @@ func onS3(t *testing.T) (*Service, video.Publish) {
 	return New(Config{Blobs: store, Archive: &archive.Videos{Store: store}}), video.Publish{ID: id, Files: video.Files{Video: file}}
 }
 
-func TestAVideoIsPublishedOnceOnS3(t *testing.T) {
-	s, publication := onS3(t)
+func TestPublish_WritesManifestOnceOnS3(t *testing.T) {
+	s, publication := newS3Service(t)
 	other := publication
 	other.Files.Video.SHA256 = strings.Repeat("0", 64)
 	for _, c := range []struct {
@@ -54,7 +54,7 @@ func TestAVideoIsPublishedOnceOnS3(t *testing.T) {
 	}
 }
 
-func TestAVideoDeletedFromS3StaysDeleted(t *testing.T) {
+func TestErase_IsPermanentOnS3(t *testing.T) {
 	for _, c := range []struct {
 		name                string
 		published, archived bool
@@ -65,7 +65,7 @@ func TestAVideoDeletedFromS3StaysDeleted(t *testing.T) {
 		{"once it was archived", true, true, blob.ErrAlreadyPublished},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s, publication := onS3(t)
+			s, publication := newS3Service(t)
 			publish := func() error { return s.publish(t.Context(), gang.Fence{Epoch: 1}, publication) }
 			if c.published {
 				if err := publish(); err != nil {
@@ -87,7 +87,7 @@ func TestAVideoDeletedFromS3StaysDeleted(t *testing.T) {
 				t.Errorf("files remain: %v, %v", left, err)
 			}
 			if _, err := s.cfg.Archive.Find(t.Context(), publication.ID); !errors.Is(err, video.ErrNotFound) {
-				t.Errorf("the archive has it: %v", err)
+				t.Errorf("Find in the archive = %v, want ErrNotFound", err)
 			}
 		})
 	}

@@ -65,19 +65,19 @@ type Config struct {
 // the step's actions or serves a query. Thus no response or side effect reflects a write that a failover could undo.
 type Service struct {
 	cfg          Config
-	settings     atomic.Pointer[Settings] // supersedes their initial values in cfg
+	settings     atomic.Pointer[Settings] // the current settings; cfg holds only the initial ones
 	watchers     *mailbox.Watchers[video.ID]
 	changedGangs *changeSet
 	waits        waitCache
 
-	sizeChecks *mailbox.Memo[offer, []gang.SizeRefusal]
+	sizeChecks *mailbox.Memo[sizeCheckKey, []gang.SizeRefusal]
 
 	admission   priority.Semaphore // limits the decoded frames held in memory
 	decoders    *validation.Dispatcher
 	validations *tracker
 
-	mu   sync.Mutex
-	term *term
+	mu        sync.Mutex
+	activeRun *loopRun
 }
 
 // New returns a service. Call Lead to run it.
@@ -87,7 +87,7 @@ func New(cfg Config) *Service {
 	}
 	s := &Service{
 		cfg: cfg, watchers: mailbox.NewWatchers[video.ID](maxWatchers), changedGangs: newChangeSet(),
-		sizeChecks: mailbox.NewMemo[offer, []gang.SizeRefusal](maxSizeChecks, sizeCheckTTL),
+		sizeChecks: mailbox.NewMemo[sizeCheckKey, []gang.SizeRefusal](maxSizeChecks, sizeCheckTTL),
 		admission:  priority.Semaphore{Overcommit: true}, validations: newTracker(cfg.Metrics.validating),
 		decoders: validation.NewDispatcher(validation.Config{Nodes: cfg.Nodes, Blobs: cfg.Blobs, Inspect: cfg.Inspect, Log: cfg.Log, Decodes: cfg.Metrics.decodes}),
 	}
@@ -95,9 +95,9 @@ func New(cfg Config) *Service {
 	return s
 }
 
-// term holds the channels and workers of one run of the loop. A run starts by loading the records, and ends with the
-// loss of leadership or with a failed commit.
-type term struct {
+// loopRun holds the channels and workers of one run of the loop. A run starts by loading the records, and ends with
+// the loss of leadership or with a failed commit. One term can therefore have several runs.
+type loopRun struct {
 	ctx        context.Context
 	leadership Term
 	inputs     chan video.Input
@@ -114,7 +114,7 @@ type term struct {
 // the term: the scheduler keeps running, and the service restarts from the stored records.
 func (s *Service) Lead(ctx context.Context, leadership Term) {
 	for ctx.Err() == nil {
-		err := s.run(ctx, leadership)
+		err := s.runOnce(ctx, leadership)
 		select {
 		case <-leadership.Lost():
 			return
@@ -132,20 +132,20 @@ func (s *Service) Lead(ctx context.Context, leadership Term) {
 	}
 }
 
-func (s *Service) run(parent context.Context, leadership Term) error {
+func (s *Service) runOnce(parent context.Context, leadership Term) error {
 	ctx, cancel := context.WithCancel(parent)
 	defer cancel()
 	snapshot, corrupt, err := s.load(ctx)
 	if err != nil {
 		return err
 	}
-	t := &term{
+	run := &loopRun{
 		ctx: ctx, leadership: leadership, inputs: make(chan video.Input, maxInputs), requests: make(chan video.Input),
 		queries: make(chan func(*video.StateMachine)), replies: mailbox.NewReplies(maxRequests), pool: newPool(ctx), corrupt: corrupt,
 	}
-	t.settings = s.settings.Load()
-	machine := video.NewStateMachine(t.settings.Machine, time.Now(), snapshot)
-	// A restart within the term may follow a commit whose outcome was unknown.
+	run.settings = s.settings.Load()
+	machine := video.NewStateMachine(run.settings.Machine, time.Now(), snapshot)
+	// Subscribe again, because a restart within the term may follow a commit whose outcome was unknown.
 	if err := s.cfg.Endings.Subscribe(ctx, video.Subscribers(snapshot.Endpoints)); err != nil {
 		return err
 	}
@@ -153,63 +153,63 @@ func (s *Service) run(parent context.Context, leadership Term) error {
 		s.changedGangs.add(id)
 	}
 	var background sync.WaitGroup
-	background.Go(func() { s.announce(t) })
+	background.Go(func() { s.announce(run) })
 	if !s.cfg.WebhooksOnly {
 		s.cfg.Log.Info("video service started", "videos", len(snapshot.Videos))
-		background.Go(func() { s.watchGangs(t) })
-		background.Go(func() { s.expireArchive(t) })
-		background.Go(func() { s.refreshWatchedWaits(t) })
+		background.Go(func() { s.watchGangs(run) })
+		background.Go(func() { s.expireArchive(run) })
+		background.Go(func() { s.refreshWatchedWaits(run) })
 	}
-	s.setTerm(t)
+	s.setActiveRun(run)
 	defer func() {
-		s.setTerm(nil)
+		s.setActiveRun(nil)
 		cancel()
-		t.replies.Close(errTermEnded)
+		run.replies.Close(errTermEnded)
 		background.Wait()
-		if !t.pool.wait(shutdownTimeout) {
+		if !run.pool.wait(shutdownTimeout) {
 			s.cfg.Log.Warn("abandoning a video task that did not stop", "waited", shutdownTimeout)
 		}
 	}()
-	return s.loop(t, machine)
+	return s.loop(run, machine)
 }
 
-func (s *Service) setTerm(t *term) {
+func (s *Service) setActiveRun(run *loopRun) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.term = t
+	s.activeRun = run
 }
 
-func (s *Service) currentTerm() (*term, error) {
+func (s *Service) currentRun() (*loopRun, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.term == nil {
+	if s.activeRun == nil {
 		return nil, fmt.Errorf("videos and webhooks are still loading, or this agent is not the leader: %w", gang.ErrNotLeading)
 	}
-	return s.term, nil
+	return s.activeRun, nil
 }
 
 // loop feeds inputs, queries and ticks to the state machine. Inputs that arrive during a commit form the next step.
-func (s *Service) loop(t *term, machine *video.StateMachine) error {
+func (s *Service) loop(run *loopRun, machine *video.StateMachine) error {
 	tick := time.NewTicker(tickInterval)
 	defer tick.Stop()
-	if err := s.step(t, machine, video.Tick{}); err != nil {
+	if err := s.step(run, machine, video.Tick{}); err != nil {
 		return err
 	}
 	for {
 		var err error
 		select {
-		case in := <-t.inputs:
-			err = s.step(t, machine, t.gatherInputs(in)...)
-		case in := <-t.requests:
-			err = s.step(t, machine, t.gatherInputs(in)...)
-		case read := <-t.queries:
+		case in := <-run.inputs:
+			err = s.step(run, machine, run.gatherInputs(in)...)
+		case in := <-run.requests:
+			err = s.step(run, machine, run.gatherInputs(in)...)
+		case read := <-run.queries:
 			read(machine)
 		case <-tick.C:
-			err = s.step(t, machine, video.Tick{})
-		case <-t.leadership.Lost():
+			err = s.step(run, machine, video.Tick{})
+		case <-run.leadership.Lost():
 			return errors.New("the leadership term ended")
-		case <-t.ctx.Done():
-			return t.ctx.Err()
+		case <-run.ctx.Done():
+			return run.ctx.Err()
 		}
 		if err != nil {
 			return err
@@ -217,21 +217,21 @@ func (s *Service) loop(t *term, machine *video.StateMachine) error {
 	}
 }
 
-func (t *term) gatherInputs(first video.Input) []video.Input {
-	return mailbox.Gather(first, maxStepInputs, t.inputs, t.requests)
+func (run *loopRun) gatherInputs(first video.Input) []video.Input {
+	return mailbox.Gather(first, maxStepInputs, run.inputs, run.requests)
 }
 
 // step runs one step of the state machine, commits its writes, and then performs its actions. If there are no writes,
 // it still verifies leadership before actions that publish or remove data, which a deposed leader must not do.
-func (s *Service) step(t *term, machine *video.StateMachine, inputs ...video.Input) error {
-	out := machine.Step(time.Now(), t.withSettings(s.settings.Load(), inputs)...)
+func (s *Service) step(run *loopRun, machine *video.StateMachine, inputs ...video.Input) error {
+	out := machine.Step(time.Now(), run.withSettings(s.settings.Load(), inputs)...)
 	if len(out.Batches) > 0 || needsLeadershipCheck(out.Actions) {
-		if _, err := t.leadership.Commit(t.ctx, out.Batches); err != nil {
+		if _, err := run.leadership.Commit(run.ctx, out.Batches); err != nil {
 			return fmt.Errorf("write %d changes of videos: %w", len(out.Batches), err)
 		}
 	}
 	for _, a := range out.Actions {
-		s.perform(t, a)
+		s.perform(run, a)
 	}
 	return nil
 }
@@ -247,29 +247,29 @@ func needsLeadershipCheck(actions []video.Action) bool {
 }
 
 // send passes an input to the loop. It blocks while the input queue is full.
-func (t *term) send(in video.Input) {
+func (run *loopRun) send(in video.Input) {
 	select {
-	case t.inputs <- in:
-	case <-t.ctx.Done():
+	case run.inputs <- in:
+	case <-run.ctx.Done():
 	}
 }
 
 // expireArchive periodically removes videos whose retention has ended from the archive, until the term ends.
-func (s *Service) expireArchive(t *term) {
+func (s *Service) expireArchive(run *loopRun) {
 	retention := s.cfg.Machine.Retention
-	for more := false; retention > 0 && t.ctx.Err() == nil; {
+	for more := false; retention > 0 && run.ctx.Err() == nil; {
 		if !more {
 			select {
 			case <-time.After(expireInterval):
-			case <-t.ctx.Done():
+			case <-run.ctx.Done():
 				return
 			}
 		}
-		_, err := t.leadership.Commit(t.ctx, nil) // a deposed leader must not remove anything
+		_, err := run.leadership.Commit(run.ctx, nil) // a deposed leader must not remove anything
 		if err == nil {
-			more, err = s.cfg.Archive.Expire(t.ctx, time.Now().Add(-retention))
+			more, err = s.cfg.Archive.Expire(run.ctx, time.Now().Add(-retention))
 		}
-		if err != nil && t.ctx.Err() == nil {
+		if err != nil && run.ctx.Err() == nil {
 			more = false
 			s.cfg.Log.Warn("failed to prune the video archive", "error", err)
 		}

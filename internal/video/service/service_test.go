@@ -29,14 +29,14 @@ func TestService_RendersAndPublishesAVideo(t *testing.T) {
 			t.Errorf("calls: %q, want %q", got, want)
 		}
 		if h.delivered[0] != video.EventCompleted+" "+string(id) {
-			t.Errorf("delivered %q", h.delivered)
+			t.Errorf("delivered %q, want the video's completion first", h.delivered)
 		}
 		var m video.Manifest
 		if err := h.blobs.ReadManifest(ctx, video.ManifestKey(id), &m); err != nil || m.Files == nil || m.Files.Video != v.Files.Video || m.Files.Thumbnail == nil || m.Files.Spritesheet == nil {
 			t.Errorf("the manifest is %+v, %v", m, err)
 		}
-		if got := h.stored(id); len(got) != 4 {
-			t.Errorf("the store has %q", got)
+		if got := h.storedKeys(id); len(got) != 4 {
+			t.Errorf("the store has %q, want the image, video, thumbnail and spritesheet", got)
 		}
 	})
 }
@@ -44,19 +44,19 @@ func TestService_RendersAndPublishesAVideo(t *testing.T) {
 // The next leader continues, whether or not the previous leader's last commit took effect.
 func TestService_RendersOnceDespiteFailoverAtAnyCommit(t *testing.T) {
 	for at := 1; ; at++ {
-		ended := true
-		for _, after := range []bool{false, true} {
+		failedOver := true
+		for _, afterWrite := range []bool{false, true} {
 			runServiceWith(t, func(h *harness) {
 				h.loseAtCommit = at
-				h.loseAfterWrite = after
+				h.loseAfterWrite = afterWrite
 			}, func(ctx context.Context, h *harness) {
 				id := h.create(ctx, submission("a calm sea")).ID
 				h.awaitState(ctx, id, video.Succeeded)
 				h.untilLocked("the webhook is delivered", func() bool { return len(h.delivered) > 0 })
 				time.Sleep(10 * time.Second) // virtual time, for the remaining commits
-				ended = ended && h.termCount() > 1
-				if n := h.called("submit a calm sea"); n != 1 {
-					t.Errorf("when commit %d is the last of a term, written: %t, %d gangs are submitted", at, after, n)
+				failedOver = failedOver && h.termCount() > 1
+				if n := h.callCount("submit a calm sea"); n != 1 {
+					t.Errorf("failover at commit %d (written = %t): %d gangs were submitted, want 1", at, afterWrite, n)
 				}
 				var m video.Manifest
 				if err := h.blobs.ReadManifest(ctx, video.ManifestKey(id), &m); err != nil || m.Files == nil {
@@ -64,7 +64,7 @@ func TestService_RendersOnceDespiteFailoverAtAnyCommit(t *testing.T) {
 				}
 			})
 		}
-		if !ended {
+		if !failedOver {
 			if at < 8 {
 				t.Errorf("a video's lifecycle has only %d commits", at-1)
 			}
@@ -78,7 +78,7 @@ func TestService_RestartsAfterFailedCommit(t *testing.T) {
 		first := h.create(ctx, submission("a calm sea")).ID
 		h.locked(func() { h.failKey = video.Key(video.NewID("secret", "a", "a storm")) })
 		if _, _, err := h.leader().Create(ctx, submission("a storm")); !errors.Is(err, gang.ErrOutcomeUnknown) {
-			t.Errorf("the request whose commit failed got %v", err)
+			t.Errorf("the request whose commit failed got %v, want ErrOutcomeUnknown", err)
 		}
 		second := h.create(ctx, submission("a storm")).ID
 		h.awaitState(ctx, first, video.Succeeded)
@@ -112,11 +112,11 @@ func TestService_DeposedLeaderRemovesNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		before := h.called("find")
+		before := h.callCount("find")
 		h.locked(func() { h.term = nil })
 		time.Sleep(time.Minute) // virtual time, long enough for a retry
 		synctest.Wait()
-		if h.called("find") != before || len(h.stored(id)) == 0 {
+		if h.callCount("find") != before || len(h.storedKeys(id)) == 0 {
 			t.Errorf("the deposed leader continued to remove %s", id)
 		}
 	})
@@ -127,16 +127,16 @@ func TestArchive_LeaderExpiresOldVideos(t *testing.T) {
 		h.machineConfig.Retention = 24 * time.Hour
 		h.expireBatches = 3
 	}, func(ctx context.Context, h *harness) {
-		time.Sleep(expireInterval) // virtual
+		time.Sleep(expireInterval) // virtual time
 		synctest.Wait()
-		if n := h.called("expire"); n != 3 {
+		if n := h.callCount("expire"); n != 3 {
 			t.Errorf("Expire was called %d times, want 3", n)
 		}
 		h.locked(func() {
 			h.expireBatches = 1 << 30
 			h.hangs["expire"] = true
 		})
-		time.Sleep(expireInterval) // virtual
+		time.Sleep(expireInterval) // virtual time
 		synctest.Wait()
 		h.locked(func() { close(h.term.lost) })
 		h.until("another agent leads", func() bool { return h.termCount() == 2 })
@@ -153,16 +153,16 @@ func TestService_HungCallDelaysOnlyItsVideo(t *testing.T) {
 				stuck.Tenant = "b"
 				stuck.Request.Webhook = "https://b.example"
 				h.create(ctx, stuck)
-				h.until("it hangs", func() bool { return h.called(what) > 0 })
+				h.until("the call hangs", func() bool { return h.callCount(what) > 0 })
 				start := time.Now()
 				for i := range 20 {
 					h.awaitState(ctx, h.create(ctx, submission(fmt.Sprint("calm sea ", i))).ID, video.Succeeded)
 				}
 				h.untilLocked("all webhooks are delivered", func() bool { return len(h.delivered) == 20 })
-				if took := time.Since(start); took > 20*3*time.Second { // virtual
-					t.Errorf("20 videos of a second take %s", took)
+				if took := time.Since(start); took > 20*3*time.Second { // virtual time
+					t.Errorf("20 one-second videos took %s, want at most a minute", took)
 				}
-				if n := h.called(what); n > 2 {
+				if n := h.callCount(what); n > 2 {
 					t.Errorf("the hung call was made %d times", n)
 				}
 			})
@@ -179,11 +179,11 @@ func TestService_HungModerationDoesNotBlockDecoders(t *testing.T) {
 			stuck.Tenant = "b"
 			h.create(ctx, stuck)
 		}
-		h.until("they hang", func() bool { return h.called("moderate frames of b") == 2*validation.AgentSlots })
+		h.until("the moderation calls hang", func() bool { return h.callCount("moderate frames of b") == 2*validation.AgentSlots })
 		start := time.Now()
 		h.awaitState(ctx, h.create(ctx, submission("a calm sea")).ID, video.Succeeded)
-		if took := time.Since(start); took > 5*time.Second { // virtual
-			t.Errorf("another one takes %s", took)
+		if took := time.Since(start); took > 5*time.Second { // virtual time
+			t.Errorf("an unrelated video took %s, want at most 5s", took)
 		}
 	})
 }
@@ -193,7 +193,7 @@ func TestCancel_IsNotBlockedByHungSubmissions(t *testing.T) {
 		h.locked(func() { h.hangs["run an endless sea"] = true })
 		id := h.create(ctx, submission("an endless sea")).ID
 		h.awaitState(ctx, id, video.Running)
-		for i := range 2 * workers[submitTask] {
+		for i := range 2 * workerLimits[submitTask] {
 			prompt := fmt.Sprint("a storm ", i)
 			h.locked(func() { h.hangs["submit "+prompt] = true })
 			h.create(ctx, submission(prompt))
@@ -203,8 +203,8 @@ func TestCancel_IsNotBlockedByHungSubmissions(t *testing.T) {
 			t.Fatal(err)
 		}
 		h.awaitState(ctx, id, video.Cancelled)
-		if took := time.Since(start); took > time.Second { // virtual
-			t.Errorf("it takes %s", took)
+		if took := time.Since(start); took > time.Second { // virtual time
+			t.Errorf("the cancellation took %s, want at most 1s", took)
 		}
 	})
 }
@@ -232,11 +232,11 @@ func TestWatchGangs_HungArchiveDoesNotDelayOtherGangs(t *testing.T) {
 			h.hangs["look for "+string(stuck.GangID())] = true
 			h.archivedGangs[stuck.GangID()] = true
 		})
-		h.until("it hangs", func() bool { return h.called("look for "+string(stuck.GangID())) > 1 })
+		h.until("the call hangs", func() bool { return h.callCount("look for "+string(stuck.GangID())) > 1 })
 		start := time.Now()
 		h.awaitState(ctx, h.create(ctx, submission("a calm sea")).ID, video.Succeeded)
-		if took := time.Since(start); took > 5*time.Second { // virtual
-			t.Errorf("another one takes %s", took)
+		if took := time.Since(start); took > 5*time.Second { // virtual time
+			t.Errorf("an unrelated video took %s, want at most 5s", took)
 		}
 	})
 }
@@ -244,11 +244,11 @@ func TestWatchGangs_HungArchiveDoesNotDelayOtherGangs(t *testing.T) {
 // A gang can seem slightly older than its video, because the submitting agent's clock may be behind the accepting
 // agent's. A much older gang belongs to a deleted video.
 func TestSubmitGang_RefusesGangOfDeletedVideo(t *testing.T) {
-	for ahead, refused := range map[time.Duration]bool{time.Minute: false, 25 * time.Hour: true} {
+	for gangAge, refused := range map[time.Duration]bool{time.Minute: false, 25 * time.Hour: true} {
 		runService(t, func(ctx context.Context, h *harness) {
 			id := video.NewID("secret", "a", "a storm")
 			h.locked(func() {
-				h.gangs[id.GangID()] = &ganginfo.Status{Record: gang.Record{ID: id.GangID(), State: gang.Running, Accepted: time.Now().Add(-ahead).UnixMilli()}}
+				h.gangs[id.GangID()] = &ganginfo.Status{Record: gang.Record{ID: id.GangID(), State: gang.Running, Accepted: time.Now().Add(-gangAge).UnixMilli()}}
 			})
 			h.create(ctx, submission("a storm"))
 			if refused {
@@ -265,10 +265,10 @@ func TestLoad_SkipsAndLogsCorruptRecord(t *testing.T) {
 	runServiceWith(t, func(h *harness) { h.kv[corrupt] = []byte(`{"v":1,`) }, func(ctx context.Context, h *harness) {
 		h.awaitState(ctx, h.create(ctx, submission("a calm sea")).ID, video.Succeeded)
 		if _, _, err := h.leader().Create(ctx, submission("a storm")); !errors.Is(err, video.ErrKeyTaken) {
-			t.Errorf("a request with its key got %v", err)
+			t.Errorf("Create with the corrupt record's key = %v, want ErrKeyTaken", err)
 		}
-		if !h.written(corrupt) || !h.logged(corrupt) || h.logged("restarting the video service") {
-			t.Errorf("record kept: %t, logged: %t, service restarted: %t", h.written(corrupt), h.logged(corrupt), h.logged("restarting the video service"))
+		if !h.hasRecord(corrupt) || !h.logged(corrupt) || h.logged("restarting the video service") {
+			t.Errorf("record kept: %t, logged: %t, service restarted: %t; want true, true, false", h.hasRecord(corrupt), h.logged(corrupt), h.logged("restarting the video service"))
 		}
 	})
 }
@@ -278,11 +278,11 @@ func TestLoad_RefusesNewerSchema(t *testing.T) {
 	runServiceWith(t, func(h *harness) { h.kv[key] = []byte(`{"v":1000}`) }, func(ctx context.Context, h *harness) {
 		h.until("the schema error is logged", func() bool { return h.logged("schema version 1000") })
 		if _, _, err := h.leader().Create(ctx, submission("a calm sea")); !errors.Is(err, gang.ErrNotLeading) {
-			t.Errorf("a request got %v", err)
+			t.Errorf("Create = %v, want ErrNotLeading", err)
 		}
 		h.locked(func() {
 			if h.commits > 0 {
-				t.Error("something was written")
+				t.Error("the service committed despite the newer schema")
 			}
 		})
 	})
@@ -297,11 +297,11 @@ func TestPool_WaitAbandonsStuckTask(t *testing.T) {
 		synctest.Wait()
 		cancel()
 		if p.wait(shutdownTimeout) {
-			t.Error("it has ended")
+			t.Error("wait = true while a task is stuck")
 		}
 		close(release)
 		if !p.wait(shutdownTimeout) {
-			t.Error("it has not ended")
+			t.Error("wait = false after the task returned")
 		}
 	})
 }
@@ -327,13 +327,13 @@ func TestPool_SerializesTasksOfOneVideo(t *testing.T) {
 			synctest.Wait()
 		}
 		if begins, ends := slices.Index(order, "stop begins"), slices.Index(order, "start ends"); begins < ends || slices.Index(order, "another's stop begins") != 1 {
-			t.Errorf("the order is %q", order)
+			t.Errorf("the order is %q, want one video's tasks to run in turn, and the other video's not to wait", order)
 		}
 	})
 }
 
 func TestPool_LimitsEachKindSeparately(t *testing.T) {
-	want := workers
+	want := workerLimits
 	want[validationTask] = 1000 // the pool does not limit validations
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -351,7 +351,7 @@ func TestPool_LimitsEachKindSeparately(t *testing.T) {
 			synctest.Wait()
 		}
 		for k := range numTaskKinds {
-			add(k, min(workers[k], 990)+10)
+			add(k, min(workerLimits[k], 990)+10)
 		}
 		if started != want {
 			t.Errorf("running tasks: %v, want %v", started, want)

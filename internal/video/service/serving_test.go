@@ -16,7 +16,7 @@ import (
 func TestList_FiltersTheArchiveByStatusInFullPages(t *testing.T) {
 	runServiceWith(t, func(h *harness) {
 		h.machineConfig.MaxEnded = 2
-		h.indexed = &archive.Videos{Store: h.blobs}
+		h.indexedArchive = &archive.Videos{Store: h.blobs}
 	}, func(ctx context.Context, h *harness) {
 		var ids []video.ID
 		for _, prompt := range strings.Fields("a forbidden1 forbidden2 forbidden3 b forbidden4 c d forbidden5") {
@@ -26,16 +26,16 @@ func TestList_FiltersTheArchiveByStatusInFullPages(t *testing.T) {
 			}
 			ids = append(ids, h.awaitState(ctx, h.create(ctx, submission(prompt)).ID, end).ID)
 		}
-		h.until("seven are archived", func() bool {
-			return !slices.ContainsFunc(ids[:7], func(id video.ID) bool { return h.written(video.Key(id)) })
+		h.until("seven videos are archived", func() bool {
+			return !slices.ContainsFunc(ids[:7], func(id video.ID) bool { return h.hasRecord(video.Key(id)) })
 		})
-		for want, prompts := range map[video.ListOptions]string{
+		for opts, want := range map[video.ListOptions]string{
 			{Status: video.StatusCompleted}: "dcba", {Status: video.StatusCompleted, Oldest: true, Tenant: "a"}: "abcd",
 			{Status: video.StatusFailed}: "54321", {Status: video.StatusFailed, Oldest: true}: "12345",
 			{Status: video.StatusFailed, Tenant: "b"}: "", {Status: video.StatusInProgress}: "",
 		} {
-			if got := strings.ReplaceAll(h.prompts(ctx, want, func(video.ID) {}), "forbidden", ""); got != prompts {
-				h.t.Errorf("%+v: got %q, want %q", want, got, prompts)
+			if got := strings.ReplaceAll(h.listPrompts(ctx, opts, func(video.ID) {}), "forbidden", ""); got != want {
+				h.t.Errorf("%+v: got %q, want %q", opts, got, want)
 			}
 		}
 	})
@@ -56,13 +56,13 @@ func TestWebhooks_ShowsURLsWithoutTheirQuery(t *testing.T) {
 		sub := submission("calm")
 		sub.Request.Webhook = "https://a.example/once?key=secret"
 		h.awaitState(ctx, h.create(ctx, sub).ID, video.Succeeded)
-		mail, err := h.leader().Webhooks(ctx, "a")
+		webhooks, err := h.leader().Webhooks(ctx, "a")
 		var urls []string
-		for _, d := range mail.Deliveries {
+		for _, d := range webhooks.Deliveries {
 			urls = append(urls, d.URL)
 		}
 		if err != nil || !slices.Equal(urls, []string{"https://a.example/once", "https://a.example/all"}) {
-			h.t.Errorf("got %v, %v", urls, err)
+			h.t.Errorf("delivery URLs = %v, %v; want them without their query", urls, err)
 		}
 	})
 }

@@ -26,19 +26,19 @@ type ValidationSettings struct {
 // Reconfigure replaces the settings. They apply to every request made after it returns.
 func (s *Service) Reconfigure(settings Settings) {
 	s.settings.Store(&settings)
-	if t, err := s.currentTerm(); err == nil {
+	if run, err := s.currentRun(); err == nil {
 		select {
-		case t.requests <- video.Tick{}: // any step picks them up
-		case <-t.ctx.Done():
+		case run.requests <- video.Tick{}: // any step applies the new settings
+		case <-run.ctx.Done():
 		}
 	}
 }
 
 // withSettings prepends a Reconfigure to a step's inputs if the settings have changed since the last step.
-func (t *term) withSettings(current *Settings, inputs []video.Input) []video.Input {
-	if current == t.settings {
+func (run *loopRun) withSettings(current *Settings, inputs []video.Input) []video.Input {
+	if current == run.settings {
 		return inputs
 	}
-	t.settings = current
+	run.settings = current
 	return append([]video.Input{video.Reconfigure{Config: current.Machine}}, inputs...)
 }

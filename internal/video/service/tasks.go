@@ -25,24 +25,24 @@ const (
 const maxClockSkew = time.Hour
 
 // startTask runs do in the pool with a timeout, and passes its result, if any, to the state machine.
-func (s *Service) startTask(t *term, k taskKind, id video.ID, timeout time.Duration, do func(context.Context) video.Input) {
-	t.pool.add(task{k, id, func(ctx context.Context) {
+func (s *Service) startTask(run *loopRun, k taskKind, id video.ID, timeout time.Duration, do func(context.Context) video.Input) {
+	run.pool.add(task{k, id, func(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		if in := do(ctx); in != nil {
-			t.send(in)
+			run.send(in)
 		}
 	}})
 }
 
 // perform executes an action. Responses, notifications and logs are handled inline, and slow actions become tasks.
-func (s *Service) perform(t *term, a video.Action) {
+func (s *Service) perform(run *loopRun, a video.Action) {
 	task := func(k taskKind, id video.ID, timeout time.Duration, do func(context.Context) video.Input) {
-		s.startTask(t, k, id, timeout, do)
+		s.startTask(run, k, id, timeout, do)
 	}
 	switch a := a.(type) {
 	case video.Response:
-		t.replies.Deliver(a.ReplyID, a)
+		run.replies.Deliver(a.ReplyID, a)
 	case video.Changed:
 		s.watchers.Notify(a.ID)
 	case video.InternalError:
@@ -51,7 +51,7 @@ func (s *Service) perform(t *term, a video.Action) {
 	case video.Log:
 		s.cfg.Log.Info(a.Text, a.Args...)
 	case video.Subscribe: // not a task, because it must precede the response to the request that caused it
-		_ = s.cfg.Endings.Subscribe(t.ctx, a.Tenants) // fails only at the end of the term
+		_ = s.cfg.Endings.Subscribe(run.ctx, a.Tenants) // fails only at the end of the term
 	case video.Review:
 		task(reviewTask, a.ID, reviewTimeout, func(ctx context.Context) video.Input {
 			verdict, err := s.review(ctx, a)
@@ -68,10 +68,10 @@ func (s *Service) perform(t *term, a video.Action) {
 			return video.Stopped{ID: a.ID, Err: err}
 		})
 	case video.Inspect:
-		s.startValidation(t, a)
+		s.startValidation(run, a)
 	case video.Publish:
 		task(blobTask, a.ID, blobTimeout, func(ctx context.Context) video.Input {
-			return video.Published{ID: a.ID, Err: s.publish(ctx, t.leadership.Fence(), a)}
+			return video.Published{ID: a.ID, Err: s.publish(ctx, run.leadership.Fence(), a)}
 		})
 	case video.Erase:
 		s.validations.remove(a.ID, nil)

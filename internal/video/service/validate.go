@@ -19,20 +19,20 @@ import (
 	"github.com/gangd/gangd/internal/video/validation"
 )
 
-// usualSamples is the number of sampled frames that count as one video toward ValidationSettings.Limit.
-const usualSamples = 48
+// samplesPerSlot is the number of sampled frames that count as one video toward ValidationSettings.Limit.
+const samplesPerSlot = 48
 
-// startValidation validates the output of a gang. The task has no time limit of its own, because it may wait
-// behind more urgent videos. Each of its steps has one.
-func (s *Service) startValidation(t *term, a video.Inspect) {
-	ctx, cancel := context.WithCancel(t.ctx)
+// startValidation validates the output of a gang. The task has no overall time limit, because it may wait behind more
+// urgent videos. Each of its steps has a limit.
+func (s *Service) startValidation(run *loopRun, a video.Inspect) {
+	ctx, cancel := context.WithCancel(run.ctx)
 	v := s.validations.add(a.ID, s.rank(&a.Plan, a.Expiry, a.Seq), &a.Plan, cancel)
 	context.AfterFunc(ctx, func() { s.validations.remove(a.ID, v) }) // the term may end before the task starts
-	t.pool.add(task{validationTask, a.ID, func(context.Context) {
+	run.pool.add(task{validationTask, a.ID, func(context.Context) {
 		out := video.Inspected{ID: a.ID, Files: a.Output}
 		out.Err = s.validate(ctx, a, v, &out)
 		s.validations.remove(a.ID, v)
-		t.send(out)
+		run.send(out)
 	}})
 }
 
@@ -42,7 +42,7 @@ func (s *Service) rank(p *video.Plan, expiry int64, seq uint64) priority.Rank {
 
 // validate decodes and moderates a video, and stores the outcome in out. An error means that there is no outcome yet,
 // and the state machine retries.
-func (s *Service) validate(ctx context.Context, a video.Inspect, v *progress, out *video.Inspected) error {
+func (s *Service) validate(ctx context.Context, a video.Inspect, v *validationProgress, out *video.Inspected) error {
 	size, err := video.ParseSize(a.Plan.Size)
 	if err != nil {
 		return err
@@ -51,7 +51,7 @@ func (s *Service) validate(ctx context.Context, a video.Inspect, v *progress, ou
 	weight := 1
 	sampling := settings.Sampling
 	if sampling.Images {
-		weight += int(time.Duration(a.Plan.Seconds) * time.Second / cmp.Or(sampling.Interval, media.DefaultInterval) / usualSamples)
+		weight += int(time.Duration(a.Plan.Seconds) * time.Second / cmp.Or(sampling.Interval, media.DefaultInterval) / samplesPerSlot)
 	}
 	release, err := s.admission.AcquireLarge(ctx, v.rank, settings.Limit, weight)
 	if err != nil {
@@ -90,6 +90,7 @@ func (s *Service) validate(ctx context.Context, a video.Inspect, v *progress, ou
 	return s.storePreviews(ctx, a.ID, &result.Report, &out.Files)
 }
 
+// whyInvalid returns the reason why a decoded output is invalid. It returns "" if the output is valid, or could not be checked.
 func whyInvalid(result *validation.Result, err error) string {
 	switch {
 	case errors.Is(err, blob.ErrNotFound), errors.Is(err, blob.ErrDamaged):
@@ -104,7 +105,7 @@ func whyInvalid(result *validation.Result, err error) string {
 
 // moderate classifies a video's frames. During an outage of the classifier, it keeps the frames and retries, so that
 // the video need not be decoded again.
-func (s *Service) moderate(ctx context.Context, a video.Inspect, v *progress, sampling media.Options, samples []media.Sample) (video.Verdict, error) {
+func (s *Service) moderate(ctx context.Context, a video.Inspect, v *validationProgress, sampling media.Options, samples []media.Sample) (video.Verdict, error) {
 	frames := &moderation.Frames{Rank: v.rank, Samples: samples}
 	var failingSince time.Time
 	for delays := retry.Jittered(time.Second, 10*time.Second); ; {
@@ -112,18 +113,21 @@ func (s *Service) moderate(ctx context.Context, a video.Inspect, v *progress, sa
 		if settings.Validation.Sampling != sampling {
 			return video.Verdict{}, errors.New("the moderation settings changed while it was decoded")
 		}
-		answered := frames.Classified()
+		classifiedBefore := frames.Classified()
 		verdict, err := settings.Review.Frames(ctx, a.Tenant, frames)
 		if err == nil || ctx.Err() != nil {
 			return verdict, err
 		}
-		if failingSince.IsZero() || frames.Classified() > answered {
+		if failingSince.IsZero() || frames.Classified() > classifiedBefore {
 			failingSince = time.Now()
 			s.validations.enter(v, awaitingClassifier)
 			s.cfg.Log.Info("video delayed: moderation is unavailable", "video", a.ID, "error", err)
 		}
 		waited := max(time.Since(failingSince), min(settings.Review.Outage().For, time.Since(v.started))) // includes time spent queued during the outage
-		if wait := settings.Machine.ModerationWait; wait > 0 && waited >= wait || retry.Sleep(ctx, delays.NextBackOff()) != nil {
+		if wait := settings.Machine.ModerationWait; wait > 0 && waited >= wait {
+			return verdict, err
+		}
+		if retry.Sleep(ctx, delays.NextBackOff()) != nil {
 			return verdict, err
 		}
 	}
@@ -146,7 +150,7 @@ func (s *Service) collectWarnings(a video.Inspect, report *media.Report) []video
 	for _, w := range warnings {
 		s.cfg.Metrics.warnings.WithLabelValues(a.Plan.Model, w.Code).Inc()
 		if gang.NoticeCode(w.Code).IsValid() {
-			continue // only the client can act on it
+			continue // not logged, because only the client can act on a notice
 		}
 		s.cfg.Log.Warn("publishing a video with a warning", "video", a.ID, "model", a.Plan.Model, "codec", report.Codec, "warning", w.Message)
 	}
@@ -158,8 +162,8 @@ func (s *Service) collectWarnings(a video.Inspect, report *media.Report) []video
 func (s *Service) storePreviews(ctx context.Context, id video.ID, report *media.Report, files *video.Files) error {
 	ctx, cancel := context.WithTimeout(ctx, blobTimeout)
 	defer cancel()
-	for to, content := range map[**gang.Artifact][]byte{&files.Thumbnail: report.Thumbnail, &files.Spritesheet: report.Spritesheet} {
-		*to = nil
+	for field, content := range map[**gang.Artifact][]byte{&files.Thumbnail: report.Thumbnail, &files.Spritesheet: report.Spritesheet} {
+		*field = nil
 		if len(content) == 0 {
 			continue
 		}
@@ -167,7 +171,7 @@ func (s *Service) storePreviews(ctx context.Context, id video.ID, report *media.
 		if err != nil {
 			return err
 		}
-		*to = &stored
+		*field = &stored
 	}
 	return nil
 }

@@ -35,10 +35,10 @@ func TestValidation_AcceptsPaddedFrameCounts(t *testing.T) {
 	}
 }
 
-func TestValidation_SaysWhyTheOutputIsUnplayable(t *testing.T) {
+func TestValidation_ReportsWhyOutputIsUnplayable(t *testing.T) {
 	failure, err := validateFile(t, []byte("not a video"), video.Plan{Size: "8x8", Seconds: 2})
 	if err != nil || failure == nil || !strings.Contains(failure.Message, "text/plain") || strings.Contains(failure.PublicMessage(), "text/plain") {
-		t.Errorf("got %+v, %v", failure, err)
+		t.Errorf("failure = %+v, %v; want the content type in the operator's message only", failure, err)
 	}
 }
 
@@ -51,6 +51,6 @@ func validateFile(t *testing.T, content []byte, plan video.Plan) (*video.Failure
 	s, _ := h.elect()
 	s.cfg.Inspect = media.Inspect
 	var out video.Inspected
-	err = New(s.cfg).validate(t.Context(), video.Inspect{ID: video.ID("video_" + strings.Repeat("a", 26)), Plan: plan, Node: "origin", Output: video.Files{Video: stored}}, new(progress), &out)
+	err = New(s.cfg).validate(t.Context(), video.Inspect{ID: video.ID("video_" + strings.Repeat("a", 26)), Plan: plan, Node: "origin", Output: video.Files{Video: stored}}, new(validationProgress), &out)
 	return out.Failure, err
 }

@@ -26,11 +26,11 @@ func (h *harness) Decoders() (nodes []validation.Node) {
 	return nodes
 }
 
-// Decode takes 10 s for a video whose prompt starts with "final".
+// Decode fakes a node's decoder. It takes 10 s for a video whose prompt starts with "final".
 func (h *harness) Decode(ctx context.Context, key string, encoded []byte) ([]byte, error) {
 	var job validation.Job
 	var prompt strings.Builder
-	if err := cmp.Or(cbor.Unmarshal(encoded, &job), h.call(ctx, "decode on "+key)); err != nil {
+	if err := cmp.Or(cbor.Unmarshal(encoded, &job), h.recordCall(ctx, "decode on "+key)); err != nil {
 		return nil, err
 	}
 	if err := h.blobs.Fetch(ctx, job.File, &prompt); err != nil {
@@ -39,13 +39,13 @@ func (h *harness) Decode(ctx context.Context, key string, encoded []byte) ([]byt
 	if strings.HasPrefix(prompt.String(), "final") && retry.Sleep(ctx, 10*time.Second) != nil {
 		return nil, ctx.Err()
 	}
-	if h.call(ctx, "hash on "+key) != nil {
+	if h.recordCall(ctx, "hash on "+key) != nil {
 		job.File.SHA256 = "another"
 	}
-	if h.call(ctx, "read on "+key) != nil {
+	if h.recordCall(ctx, "read on "+key) != nil {
 		return cbor.Marshal(validation.Result{SHA256: job.File.SHA256, Unreadable: "out of memory"})
 	}
-	if h.call(ctx, "see on "+key) != nil {
+	if h.recordCall(ctx, "see on "+key) != nil {
 		return cbor.Marshal(validation.Result{SHA256: job.File.SHA256, Report: media.Report{Faults: []media.Defect{{Code: media.Black}}}})
 	}
 	return cbor.Marshal(validation.Result{SHA256: job.File.SHA256})
@@ -72,7 +72,7 @@ func (h *harness) createSixFinalRenders(ctx context.Context) (ids []video.ID) {
 	return ids
 }
 
-func TestValidation_MovesOnFromAFailedNode(t *testing.T) {
+func TestValidation_RetriesElsewhereAfterNodeFailure(t *testing.T) {
 	for name, c := range map[string]struct {
 		fails map[string]int
 		hangs string
@@ -93,21 +93,21 @@ func TestValidation_MovesOnFromAFailedNode(t *testing.T) {
 			id := h.create(ctx, submission("waves")).ID
 			time.Sleep(5 * time.Minute)
 			v := h.awaitState(ctx, id, video.Succeeded)
-			got := [3]int{h.called("decode on origin"), h.called("decode on other"), h.called("examine waves")}
-			if got != c.want || h.called("submit waves") != 1 || v.Verdicts[1].SHA256 != v.Files.Video.SHA256 {
+			got := [3]int{h.callCount("decode on origin"), h.callCount("decode on other"), h.callCount("examine waves")}
+			if got != c.want || h.callCount("submit waves") != 1 || v.Verdicts[1].SHA256 != v.Files.Video.SHA256 {
 				t.Errorf("%s: decoded %v, want %v; verdicts %+v", name, got, c.want, v.Verdicts)
 			}
 		})
 	}
 }
 
-func TestValidation_DraftOvertakesFinalRenders(t *testing.T) {
+func TestValidation_UrgentVideoOvertakesSlowOnes(t *testing.T) {
 	for _, draft := range []video.Request{{Prompt: "draft", Tier: "interactive"}, {Prompt: "draft", DeadlineSeconds: 30}} {
 		runServiceWith(t, withNodes("origin"), func(ctx context.Context, h *harness) {
 			h.createSixFinalRenders(ctx)
 			h.awaitState(ctx, h.create(ctx, video.Submission{Tenant: "a", Request: draft}).ID, video.Succeeded)
 			if got := h.leader().Validation().Phases; !maps.Equal(got, map[string]int{"decoding": 2, "queued": 4}) {
-				t.Errorf("after %+v, the final renders are %v", draft, got)
+				t.Errorf("after %+v, the phases of the final renders are %v; want 2 decoding and 4 queued", draft, got)
 			}
 		})
 	}
@@ -120,7 +120,7 @@ func TestValidation_NodeIsUsedAgainOnceItSucceeds(t *testing.T) {
 		h.awaitState(ctx, h.create(ctx, submission("succeeds there")).ID, video.Succeeded)
 		h.locked(func() { withNodes("other")(h) })
 		h.awaitState(ctx, h.create(ctx, submission("waves")).ID, video.Succeeded)
-		if h.called("decode on other") != 0 {
+		if h.callCount("decode on other") != 0 {
 			t.Error("the origin is still avoided")
 		}
 	})
@@ -134,7 +134,7 @@ func TestValidation_FailingNodeIsAvoidedForLonger(t *testing.T) {
 				h.awaitState(ctx, h.create(ctx, submission(fmt.Sprint("waves ", i))).ID, video.Succeeded)
 				time.Sleep(5 * time.Second)
 			}
-			if got := h.called("decode on origin"); got < want[0] || got > want[1] {
+			if got := h.callCount("decode on origin"); got < want[0] || got > want[1] {
 				t.Errorf("with %d failures, the origin got %d of 30 videos, want %d to %d", failures, got, want[0], want[1])
 			}
 		})
@@ -145,7 +145,7 @@ func TestValidation_QueueSpreadsToNewNodes(t *testing.T) {
 	runServiceWith(t, withNodes("origin"), func(ctx context.Context, h *harness) {
 		h.createSixFinalRenders(ctx)
 		h.locked(func() { withNodes("second", "third")(h) })
-		h.until("all are decoded at once", func() bool { return h.leader().Validation().Phases["decoding"] == 6 })
+		h.until("all videos are decoded concurrently", func() bool { return h.leader().Validation().Phases["decoding"] == 6 })
 	})
 }
 
@@ -155,46 +155,46 @@ func TestValidation_ForecastsItsQueue(t *testing.T) {
 		ids := h.createSixFinalRenders(ctx)
 		first, last := h.waitOf(ctx, ids[0]), h.waitOf(ctx, ids[5])
 		if first.Cause != video.CauseValidation || last.Cause != video.CauseValidationQueue {
-			t.Errorf("the waits are %+v and %+v", first, last)
+			t.Errorf("the waits are %+v and %+v, want the first validating and the last queued", first, last)
 		}
 		for id, w := range map[video.ID]video.Wait{ids[0]: first, ids[5]: last} {
 			if off := w.Ready() - h.awaitState(ctx, id, video.Succeeded).Ended; max(off, -off) > 3000 {
-				t.Errorf("%+v is off by %d ms", w, off)
+				t.Errorf("the forecast %+v is off by %d ms, want at most 3000", w, off)
 			}
 		}
 	})
 }
 
-func TestValidation_ClassifierOutageDecodesNothingAgain(t *testing.T) {
+func TestValidation_DecodesOnceDuringClassifierOutage(t *testing.T) {
 	for outage, want := range map[time.Duration]video.State{30 * time.Minute: video.Succeeded, 61 * time.Minute: video.Failed} {
 		runService(t, func(ctx context.Context, h *harness) {
 			h.locked(func() { h.fails["moderate frames of a"] = math.MaxInt })
 			id := h.create(ctx, submission("waves")).ID
 			time.Sleep(time.Minute)
 			if w := h.waitOf(ctx, id); w.Cause != video.CauseNotModerated || w.End != 0 {
-				t.Errorf("the wait is %+v", w)
+				t.Errorf("the wait is %+v, want an unavailable classifier and no end time", w)
 			}
 			time.Sleep(outage)
 			h.locked(func() { clear(h.fails) })
 			h.awaitState(ctx, id, want)
-			if h.called("examine waves") != 1 {
-				t.Errorf("it was decoded %d times", h.called("examine waves"))
+			if h.callCount("examine waves") != 1 {
+				t.Errorf("the video was decoded %d times, want once", h.callCount("examine waves"))
 			}
 		})
 	}
 }
 
-func TestValidation_EndsWithItsVideo(t *testing.T) {
+func TestValidation_StopsWhenVideoIsCancelled(t *testing.T) {
 	runServiceWith(t, withNodes("origin"), func(ctx context.Context, h *harness) {
 		h.locked(func() { h.hangs["decode on origin"] = true })
 		for _, id := range slices.Backward(h.createSixFinalRenders(ctx)) {
 			if _, _, err := h.leader().Cancel(ctx, id); err != nil {
 				t.Fatal(err)
 			}
-			h.until("its files are gone", func() bool { return len(h.stored(id)) == 0 })
+			h.until("the video's files are removed", func() bool { return len(h.storedKeys(id)) == 0 })
 		}
-		if got := h.leader().Validation().Phases; len(got) > 0 || h.called("decode on origin") != 2 {
-			t.Errorf("%v remain, after %d decodes", got, h.called("decode on origin"))
+		if got := h.leader().Validation().Phases; len(got) > 0 || h.callCount("decode on origin") != 2 {
+			t.Errorf("validations %v remain after %d decodes, want none after 2", got, h.callCount("decode on origin"))
 		}
 	})
 }
@@ -215,7 +215,7 @@ func TestValidation_ReportsTheGangsWarningWithoutItsText(t *testing.T) {
 	}, func(ctx context.Context, h *harness) {
 		w := h.awaitState(ctx, h.create(ctx, submission("waves")).ID, video.Succeeded).Warnings
 		if len(w) != 2 || w[0].Code != "generation_warning" || strings.Contains(w[0].Message, "push") || w[1].Code != "mostly_still" {
-			t.Errorf("the warnings are %+v", w)
+			t.Errorf("the warnings are %+v, want generation_warning without the gang's text, and mostly_still", w)
 		}
 	})
 }
@@ -238,8 +238,8 @@ func TestValidation_TwoNodesFindAFileUnreadable(t *testing.T) {
 			h.fails["read on origin"] = 1
 			h.fails["read on other"] = 1
 		})
-		if v := h.awaitState(ctx, h.create(ctx, submission("waves")).ID, video.Failed); v.Failure.Code != video.CodeInvalidOutput || h.called("examine waves") > 0 {
-			t.Errorf("it failed with %+v, after %d decodes on the agent", v.Failure, h.called("examine waves"))
+		if v := h.awaitState(ctx, h.create(ctx, submission("waves")).ID, video.Failed); v.Failure.Code != video.CodeInvalidOutput || h.callCount("examine waves") > 0 {
+			t.Errorf("failure = %+v after %d decodes on the agent, want invalid_output after none", v.Failure, h.callCount("examine waves"))
 		}
 	})
 }
@@ -251,7 +251,7 @@ func TestValidation_OneNodeDecidesIfTheAgentHasNoDecoder(t *testing.T) {
 			h.inspectErr = media.ErrNoDecoder
 		})
 		if v := h.awaitState(ctx, h.create(ctx, submission("waves")).ID, video.Failed); v.Failure.Code != video.CodeInvalidOutput {
-			t.Errorf("it failed with %+v", v.Failure)
+			t.Errorf("failure = %+v, want invalid_output", v.Failure)
 		}
 	})
 }
@@ -274,7 +274,7 @@ func TestValidation_InvalidOutputIsKeptUntilItExpires(t *testing.T) {
 			return err != nil
 		})
 		if kept := time.Since(time.UnixMilli(v.Ended)); kept < h.machineConfig.Retention {
-			t.Errorf("it was kept for %s", kept)
+			t.Errorf("the output was kept for %s, want the whole retention", kept)
 		}
 	})
 }
@@ -285,8 +285,8 @@ func TestValidation_MeetsDeadlinesDespiteHungNode(t *testing.T) {
 		for range 3 {
 			h.awaitState(ctx, h.create(ctx, video.Submission{Tenant: "a", Request: video.Request{Prompt: "draft", DeadlineSeconds: 30}}).ID, video.Succeeded)
 		}
-		if n := h.called("decode on origin"); n != 1 {
-			t.Errorf("the hung node got %d videos", n)
+		if n := h.callCount("decode on origin"); n != 1 {
+			t.Errorf("the hung node got %d videos, want 1", n)
 		}
 	})
 }
@@ -298,14 +298,14 @@ func TestValidation_NewLeaderWaitsForNodes(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		h.locked(func() { withNodes("origin")(h) })
 		h.awaitState(ctx, id, video.Succeeded)
-		if h.called("examine final") > 0 {
-			t.Error("the leader decoded it")
+		if h.callCount("examine final") > 0 {
+			t.Error("the new leader decoded the video instead of waiting for a node")
 		}
 	})
 }
 
 func (h *harness) Outage() video.Outage {
-	if since := h.downSince.Load(); since != nil {
+	if since := h.classifierDownSince.Load(); since != nil {
 		return video.Outage{For: time.Since(*since), Cause: "refused"}
 	}
 	return video.Outage{}
@@ -319,14 +319,14 @@ func TestValidation_OutageReachesQueuedVideosAndEstimates(t *testing.T) {
 		h.leader().Reconfigure(settings)
 		h.locked(func() { h.fails["moderate frames of a"] = math.MaxInt })
 		h.locked(func() {
-			h.opening.Ready = []int64{time.Now().UnixMilli()}
-			h.opening.Parallel = 1
+			h.specForecast.Ready = []int64{time.Now().UnixMilli()}
+			h.specForecast.Parallel = 1
 		})
-		h.downSince.Store(new(time.Now()))
+		h.classifierDownSince.Store(new(time.Now()))
 		ids := h.createSixFinalRenders(ctx)
 		urgent := h.create(ctx, video.Submission{Tenant: "a", Request: video.Request{Prompt: "draft", DeadlineSeconds: 100}})
 		if w := h.waitOf(ctx, urgent.ID); w.AtRisk {
-			t.Errorf("a brief outage gives %+v", w)
+			t.Errorf("the wait after a brief outage is %+v, want it not at risk", w)
 		}
 		time.Sleep(time.Minute)
 		queued := h.waitOf(ctx, ids[5])
@@ -340,7 +340,7 @@ func TestValidation_OutageReachesQueuedVideosAndEstimates(t *testing.T) {
 			h.awaitState(ctx, id, video.Failed)
 		}
 		if v := h.awaitState(ctx, urgent.ID, video.Expired); !strings.Contains(v.Failure.Message, string(video.Validating)) {
-			t.Errorf("it expired with %+v", v.Failure)
+			t.Errorf("failure = %+v, want it to name the validating stage", v.Failure)
 		}
 	})
 }

@@ -22,16 +22,17 @@ type waitCache struct {
 	watched atomic.Pointer[map[video.ID]watchedWait]
 }
 
+// watchedWait is the cached wait of a video that has an event stream.
 type watchedWait struct {
 	video.Wait
 	// state is the video's state at the time of the query.
 	state video.State
-	// announced is the wait for which its watchers were last woken.
+	// announced is the wait at the time when the video's watchers were last woken.
 	announced video.Wait
 }
 
-func (w *waitCache) get(id video.ID) (last watchedWait, known bool) {
-	if all := w.watched.Load(); all != nil {
+func (c *waitCache) get(id video.ID) (last watchedWait, known bool) {
+	if all := c.watched.Load(); all != nil {
 		last, known = (*all)[id]
 	}
 	return last, known
@@ -88,18 +89,18 @@ func (s *Service) queryWaits(ctx context.Context, prepare func(*video.StateMachi
 
 // refreshWatchedWaits periodically refreshes the cache, and wakes the streams whose waits have changed, until the
 // term ends.
-func (s *Service) refreshWatchedWaits(t *term) {
+func (s *Service) refreshWatchedWaits(run *loopRun) {
 	defer s.waits.watched.Store(nil)
 	for {
 		select {
 		case <-time.After(waitRefreshInterval):
-		case <-t.ctx.Done():
+		case <-run.ctx.Done():
 			return
 		}
 		next := make(map[video.ID]watchedWait)
 		var changed []video.ID
 		for ids := range slices.Chunk(s.watchers.Keys(), maxPollBatch) {
-			changed = append(changed, s.refreshWaits(t.ctx, ids, next)...)
+			changed = append(changed, s.refreshWaits(run.ctx, ids, next)...)
 		}
 		s.waits.watched.Store(&next)
 		for _, id := range changed {
@@ -117,15 +118,15 @@ func (s *Service) refreshWaits(ctx context.Context, ids []video.ID, next map[vid
 	})
 	for i, id := range ids {
 		last, known := s.waits.get(id)
-		moved := !known // the stream's current wait came from another query
+		mustNotify := !known // the stream's current wait came from another query
 		if err == nil {
-			moved = moved || last.state != query.State(i)
+			mustNotify = mustNotify || last.state != query.State(i)
 			last.Wait = found[i]
 			last.state = query.State(i)
 		} else if !known { // cached waits are kept, so that a busy scheduler causes no events
 			continue
 		}
-		if moved || last.Differs(last.announced, time.Now()) {
+		if mustNotify || last.Differs(last.announced, time.Now()) {
 			last.announced = last.Wait
 			changed = append(changed, id)
 		}

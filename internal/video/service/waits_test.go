@@ -13,7 +13,8 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-func woken(c <-chan struct{}) bool {
+// wasNotified waits until all goroutines are idle, and reports whether the channel was signaled. It consumes the signal.
+func wasNotified(c <-chan struct{}) bool {
 	synctest.Wait()
 	return isClosed(c)
 }
@@ -35,29 +36,29 @@ func TestWaits_StreamsShareOneQuery(t *testing.T) {
 			defer stop()
 			streams = append(streams, changed)
 		}
-		h.locked(func() { h.opening = ganginfo.SpecForecast{Code: client.WaitConstraint, Position: 1} })
+		h.locked(func() { h.specForecast = ganginfo.SpecForecast{Code: client.WaitConstraint, Position: 1} })
 		time.Sleep(time.Minute + waitRefreshInterval/2) // virtual time
 		last := streams[maxPollBatch]
-		woken(last)
+		wasNotified(last)
 
 		h.locked(func() { h.fails["forecasts"] = 2 })
 		time.Sleep(3 * waitRefreshInterval)
-		if woken(last) {
-			t.Error("woken without a change")
+		if wasNotified(last) {
+			t.Error("the stream was notified although its wait did not change")
 		}
-		before := h.called("forecasts")
-		h.locked(func() { h.opening.Position = 7 })
+		before := h.callCount("forecasts")
+		h.locked(func() { h.specForecast.Position = 7 })
 		time.Sleep(waitRefreshInterval)
-		if !woken(last) {
-			t.Error("not woken by a new position")
+		if !wasNotified(last) {
+			t.Error("the stream was not notified of a new position")
 		}
 		for i := 1; i < len(views); i++ {
 			if w := s.Waits(ctx, views[i:i+1])[0]; w.Position != 6+i {
-				t.Fatalf("video %d: %+v", i, w)
+				t.Fatalf("video %d has the wrong queue position: %+v", i, w)
 			}
 		}
-		if n := h.called("forecasts") - before; n != 2 {
-			t.Errorf("%d queries for %d streams", n, len(streams))
+		if n := h.callCount("forecasts") - before; n != 2 {
+			t.Errorf("%d queries for %d streams, want 2", n, len(streams))
 		}
 	})
 }
@@ -67,8 +68,8 @@ func TestWaits_OneQueryForAList(t *testing.T) {
 		h.locked(func() { h.gangForecast = ganginfo.Forecast{State: gang.Queued, Position: 3} })
 		views := []video.View{h.create(ctx, submission("one")), h.create(ctx, submission("two"))}
 		synctest.Wait()
-		if waits := h.leader().Waits(ctx, views); waits[0].Position != 3 || waits[1].Position != 3 || h.called("forecasts") != 1 {
-			t.Errorf("%d queries for %+v", h.called("forecasts"), waits)
+		if waits := h.leader().Waits(ctx, views); waits[0].Position != 3 || waits[1].Position != 3 || h.callCount("forecasts") != 1 {
+			t.Errorf("%d queries for %+v, want 1 query and position 3", h.callCount("forecasts"), waits)
 		}
 	})
 }
@@ -82,10 +83,10 @@ func TestPreview_IsCurrentAndSubmitsNothing(t *testing.T) {
 		for position := 1; position <= 2; position++ {
 			start := time.Now().Add(time.Duration(position) * time.Minute).UnixMilli()
 			h.locked(func() {
-				h.opening = ganginfo.SpecForecast{Position: position, Parallel: 1, Ready: []int64{start}, Slowdown: 1}
+				h.specForecast = ganginfo.SpecForecast{Position: position, Parallel: 1, Ready: []int64{start}, Slowdown: 1}
 			})
 			if w := h.leader().Preview(ctx, "a", plan); w.Position != position || w.Start != start || w.End != start+plan.RunMillis {
-				t.Errorf("at position %d: %+v", position, w)
+				t.Errorf("the preview at position %d is %+v, want the scheduler's current forecast", position, w)
 			}
 		}
 		if len(h.gangs) > 0 {

@@ -22,28 +22,28 @@ func (s *Service) RequestSecret(key gang.SealKey, tenant string) string {
 
 // SecretOf returns a tenant's RequestSecret.
 func (s *Service) SecretOf(tenant string) (string, error) {
-	t, err := s.currentTerm()
+	run, err := s.currentRun()
 	if err != nil {
 		return "", err
 	}
-	return s.RequestSecret(t.leadership.SealKey(), tenant), nil
+	return s.RequestSecret(run.leadership.SealKey(), tenant), nil
 }
 
 // Register adds or updates a webhook endpoint.
 func (s *Service) Register(ctx context.Context, e video.Endpoint) error {
-	_, err := s.call(ctx, func(reply int) video.Input { return video.Register{Endpoint: e, ReplyID: reply} })
+	_, err := s.call(ctx, func(replyID int) video.Input { return video.Register{Endpoint: e, ReplyID: replyID} })
 	return err
 }
 
 // Unregister removes a webhook endpoint and its deliveries.
 func (s *Service) Unregister(ctx context.Context, id string) error {
-	_, err := s.call(ctx, func(reply int) video.Input { return video.Unregister{ID: id, ReplyID: reply} })
+	_, err := s.call(ctx, func(replyID int) video.Input { return video.Unregister{ID: id, ReplyID: replyID} })
 	return err
 }
 
 // Resend schedules another attempt at a delivery.
 func (s *Service) Resend(ctx context.Context, id string) error {
-	_, err := s.call(ctx, func(reply int) video.Input { return video.Resend{ID: id, ReplyID: reply} })
+	_, err := s.call(ctx, func(replyID int) video.Input { return video.Resend{ID: id, ReplyID: replyID} })
 	return err
 }
 

@@ -40,7 +40,7 @@ const (
 
 // Node is a connected node that can decode.
 type Node struct {
-	// Key identifies the node to Nodes. ID is its Nomad node ID, and is empty if it has had no lane.
+	// Key identifies the node in calls to Nodes. ID is its Nomad node ID, which is empty until the node has run a lane.
 	Key, ID, Name string
 	Slots         int
 }
@@ -67,16 +67,18 @@ type Config struct {
 
 // Dispatcher assigns jobs to nodes. It is safe for concurrent use.
 type Dispatcher struct {
-	cfg     Config
-	workers *lru.Cache[string, *worker] // by key, which is empty for the agent
-	latest  atomic.Pointer[worker]
+	cfg        Config
+	workers    *lru.Cache[string, *worker] // keyed by Node.Key, which is empty for the agent
+	lastChosen atomic.Pointer[worker]
 }
 
+// worker holds the decoding slots and the recent failures of one node, or of the agent.
 type worker struct {
-	slots   priority.Semaphore
-	avoided atomic.Pointer[avoidance] // nil after a success
+	slots     priority.Semaphore
+	avoidance atomic.Pointer[avoidance] // nil after a success
 }
 
+// avoidance is the period after a failure during which other workers are preferred.
 type avoidance struct {
 	since  time.Time
 	length time.Duration
@@ -87,11 +89,11 @@ func (a *avoidance) active() bool { return a != nil && time.Since(a.since) < a.l
 // recordFailure starts avoiding the worker. Jobs that fail while it is avoided, as after a disconnect, count as
 // one failure.
 func (w *worker) recordFailure() {
-	switch last := w.avoided.Load(); {
+	switch last := w.avoidance.Load(); {
 	case last == nil:
-		w.avoided.Store(&avoidance{time.Now(), minAvoid})
+		w.avoidance.Store(&avoidance{time.Now(), minAvoid})
 	case !last.active():
-		w.avoided.Store(&avoidance{time.Now(), min(4*last.length, maxAvoid)})
+		w.avoidance.Store(&avoidance{time.Now(), min(4*last.length, maxAvoid)})
 	}
 }
 
@@ -99,7 +101,7 @@ func (w *worker) recordFailure() {
 func NewDispatcher(cfg Config) *Dispatcher {
 	workers, _ := lru.New[string, *worker](maxWorkers) // the size is positive
 	d := &Dispatcher{cfg: cfg, workers: workers}
-	d.latest.Store(d.worker(""))
+	d.lastChosen.Store(d.worker(""))
 	return d
 }
 
@@ -111,14 +113,16 @@ func (d *Dispatcher) worker(key string) *worker {
 
 // Delay returns the expected wait for a decoder. The queues are balanced, so it uses the one that was last chosen.
 func (d *Dispatcher) Delay(rank priority.Rank) time.Duration {
-	_, delay := d.latest.Load().slots.Backlog(rank)
+	_, delay := d.lastChosen.Load().slots.Backlog(rank)
 	return delay
 }
 
-// Decode runs a job, preferably on the node with the ID origin, which is empty after a failover. Before each attempt,
-// it calls started, which returns the attempt's expected duration. It returns only errors from decoding on the agent,
-// because a node's error may be that node's own fault.
-func (d *Dispatcher) Decode(ctx context.Context, job Job, rank priority.Rank, origin string, started func() time.Duration) (Result, error) {
+// Decode runs a job. It prefers the node with the ID origin, which rendered the video. origin is empty after a failover.
+//
+// Before each attempt, Decode calls onAttempt, which returns the attempt's expected duration. Only errors from
+// decoding on the agent are returned. After an error on a node, which may be that node's fault, the job runs
+// elsewhere.
+func (d *Dispatcher) Decode(ctx context.Context, job Job, rank priority.Rank, origin string, onAttempt func() time.Duration) (Result, error) {
 	var tried []string
 	var rejection Result // one node rejected the file, which may be the fault of its ffmpeg
 	var rejectedBy Node
@@ -129,25 +133,25 @@ func (d *Dispatcher) Decode(ctx context.Context, job Job, rank priority.Rank, or
 			continue
 		}
 		w := d.worker(node.Key)
-		d.latest.Store(w)
-		waiting, cancel := context.WithTimeout(ctx, rebalanceInterval)
-		release, err := w.slots.Acquire(waiting, rank, node.Slots)
+		d.lastChosen.Store(w)
+		waitCtx, cancel := context.WithTimeout(ctx, rebalanceInterval)
+		release, err := w.slots.Acquire(waitCtx, rank, node.Slots)
 		cancel()
 		if err != nil {
 			continue
 		}
-		result, err := d.attempt(ctx, job, node, nodeTimeout(started(), rank))
+		result, err := d.attempt(ctx, job, node, nodeTimeout(onAttempt(), rank))
 		release()
 		if ctx.Err() != nil {
 			break
 		}
-		d.count(node, origin, err)
+		d.countAttempt(node, origin, err)
 		tried = append(tried, node.Key)
 		switch {
 		case node.Key == "" && errors.Is(err, media.ErrNoDecoder) && rejection.rejects():
 			return rejection, nil
 		case node.Key == "", err == nil && (!result.rejects() || rejection.rejects()):
-			w.avoided.Store(nil)
+			w.avoidance.Store(nil)
 			if err == nil && rejection.rejects() && !result.rejects() {
 				d.worker(rejectedBy.Key).recordFailure()
 				d.cfg.Log.Warn("a node rejected a valid video: check its ffmpeg", "node", rejectedBy.Name, "file", job.File.Key,
@@ -177,7 +181,7 @@ func nodeTimeout(expected time.Duration, rank priority.Rank) time.Duration {
 // choose returns the origin if it has a free slot, or else the least loaded node, or else the agent.
 func (d *Dispatcher) choose(rank priority.Rank, origin string, failed []string) Node {
 	best := Node{Slots: AgentSlots}
-	least := math.Inf(1)
+	lowestLoad := math.Inf(1)
 	if len(failed) == maxNodeAttempts {
 		return best
 	}
@@ -185,10 +189,10 @@ func (d *Dispatcher) choose(rank priority.Rank, origin string, failed []string) 
 	if i := slices.IndexFunc(nodes, func(n Node) bool { return n.ID == origin }); i >= 0 && d.load(nodes[i], rank) < 1 {
 		return nodes[i]
 	}
-	for i := 0; i < len(nodes) && least > 0; i++ {
-		if load := d.load(nodes[i], rank); load < least {
+	for i := 0; i < len(nodes) && lowestLoad > 0; i++ {
+		if load := d.load(nodes[i], rank); load < lowestLoad {
 			best = nodes[i]
-			least = load
+			lowestLoad = load
 		}
 	}
 	return best
@@ -199,7 +203,7 @@ func (d *Dispatcher) choose(rank priority.Rank, origin string, failed []string) 
 func (d *Dispatcher) load(n Node, rank priority.Rank) float64 {
 	w := d.worker(n.Key)
 	ahead, _ := w.slots.Backlog(rank)
-	if w.avoided.Load().active() {
+	if w.avoidance.Load().active() {
 		ahead += 2 * n.Slots
 	}
 	return float64(ahead) / float64(n.Slots)
@@ -226,7 +230,7 @@ func (d *Dispatcher) attempt(ctx context.Context, job Job, node Node, timeout ti
 }
 
 func (d *Dispatcher) decodeOnAgent(ctx context.Context, job Job) (Result, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*decodeTimeout) // it is the last resort
+	ctx, cancel := context.WithTimeout(ctx, 2*decodeTimeout) // longer than on a node, because the agent is the last resort
 	defer cancel()
 	file, err := job.fetch(ctx, d.cfg.Blobs)
 	if err != nil {
@@ -236,7 +240,7 @@ func (d *Dispatcher) decodeOnAgent(ctx context.Context, job Job) (Result, error)
 	return job.inspect(ctx, d.cfg.Inspect, file)
 }
 
-func (d *Dispatcher) count(node Node, origin string, err error) {
+func (d *Dispatcher) countAttempt(node Node, origin string, err error) {
 	place := "other_node"
 	result := "ok"
 	if node.Key == "" {

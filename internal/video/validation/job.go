@@ -24,7 +24,7 @@ type Job struct {
 	Options media.Options
 }
 
-// Result is what a decoder found in the file with that hash.
+// Result holds a decoder's findings. SHA256 identifies the file that it decoded.
 type Result struct {
 	SHA256 string
 	// Unreadable says why the file is not a playable video. Report is then empty.
@@ -32,7 +32,7 @@ type Result struct {
 	Report     media.Report
 }
 
-// rejects reports whether the result fails its video.
+// rejects reports whether the result makes the video fail.
 func (r Result) rejects() bool { return r.Unreadable != "" || len(r.Report.Faults) > 0 }
 
 // Inspector decodes a file, as media.Inspect does.

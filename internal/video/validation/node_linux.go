@@ -43,8 +43,8 @@ func Serve(ctx context.Context, encoded []byte, result io.Writer) error {
 		return err
 	}
 	defer file.Close()
-	public := Job{File: gang.Artifact{SHA256: job.File.SHA256}, Options: job.Options} // all users can read arguments
-	return runDecoder(ctx, file, result, string(gang.Encode(public)))
+	publicJob := Job{File: gang.Artifact{SHA256: job.File.SHA256}, Options: job.Options} // omits the store's URL and key, because all users can read a process's arguments
+	return runDecoder(ctx, file, result, string(gang.Encode(publicJob)))
 }
 
 // SelfTest returns an error if Serve cannot decode videos on this node.
@@ -69,7 +69,7 @@ func runDecoder(ctx context.Context, video io.Reader, result io.Writer, job ...s
 	cmd.Stdout = result
 	cmd.Stderr = &stderr
 	cmd.WaitDelay = time.Minute
-	runtime.LockOSThread() // Pdeathsig follows the thread
+	runtime.LockOSThread() // Pdeathsig fires when the starting thread exits
 	defer runtime.UnlockOSThread()
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("run the decoder as an unprivileged user: %s", cmp.Or(string(stderr), err.Error()))

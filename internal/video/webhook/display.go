@@ -24,7 +24,7 @@ func redirectTarget(response *http.Response) string {
 	return DisplayURL(target.String())
 }
 
-// Summary says why an attempt failed. Unlike Err, it may be shown to the tenant.
+// Summary returns the reason why an attempt failed. Unlike Err, it may be shown to the tenant.
 func (r Result) Summary() string {
 	switch {
 	case r.Status == 0:

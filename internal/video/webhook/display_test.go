@@ -17,16 +17,16 @@ func TestResult_Summary(t *testing.T) {
 		{307, "mailto:secret@example.com", "redirects are not followed"},
 		{500, "/elsewhere", "refused"},
 	} {
-		server := receiver(t, func(w http.ResponseWriter, _ *http.Request) {
+		server := startReceiver(t, func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Location", c.location)
 			w.WriteHeader(c.status)
 		})
-		got := NewSender(localRules, nil).Send(t.Context(), endpointAt(server.URL+"/hook?token=secret"), event, noon)
+		got := NewSender(localRules, nil).Send(t.Context(), endpointAt(server.URL+"/hook?token=secret"), testMessage, noon)
 		if want := strings.Replace(c.want, "SERVER", server.URL, 1); got.Status != c.status || got.Summary() != want {
 			t.Errorf("%d to %q: got %d %q, want %q", c.status, c.location, got.Status, got.Summary(), want)
 		}
 	}
 	if got := (Result{Outcome: Retry}).Summary(); got != "no response" {
-		t.Errorf("without a response: %q", got)
+		t.Errorf("Summary without a response = %q, want \"no response\"", got)
 	}
 }

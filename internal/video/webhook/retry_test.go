@@ -18,21 +18,21 @@ func TestNext_SchedulesRetries(t *testing.T) {
 		jitter     float64
 		want       time.Duration // 0 means no retry
 	}{
-		{"soon after the first attempt", 1, 0, 0, 0, 5 * time.Second},
-		{"later after others", 6, time.Hour, 0, 0, time.Hour},
-		{"a little later by jitter", 6, time.Hour, 0, 0.5, 66 * time.Minute},
-		{"as late as the receiver asks", 1, 0, time.Minute, 0, time.Minute},
-		{"not all at the moment that it names", 1, 0, 100 * time.Second, 0.5, 110 * time.Second},
-		{"no sooner than without it", 6, time.Hour, time.Minute, 0, time.Hour},
-		{"within the day, whatever it asks", 1, 0, 1000 * time.Hour, 0, 8 * time.Hour},
-		{"for the last time", 10, 14 * time.Hour, 0, 0, 8 * time.Hour},
-		{"no more after that", 11, 22 * time.Hour, 0, 0, 0},
-		{"no more after a day", 3, 27 * time.Hour, 2 * time.Hour, 0, 0},
+		{"short delay after the first attempt", 1, 0, 0, 0, 5 * time.Second},
+		{"longer delay after later attempts", 6, time.Hour, 0, 0, time.Hour},
+		{"jitter adds to the delay", 6, time.Hour, 0, 0.5, 66 * time.Minute},
+		{"Retry-After extends the delay", 1, 0, time.Minute, 0, time.Minute},
+		{"jitter adds to Retry-After", 1, 0, 100 * time.Second, 0.5, 110 * time.Second},
+		{"Retry-After does not shorten the delay", 6, time.Hour, time.Minute, 0, time.Hour},
+		{"Retry-After is capped", 1, 0, 1000 * time.Hour, 0, 8 * time.Hour},
+		{"the last retry", 10, 14 * time.Hour, 0, 0, 8 * time.Hour},
+		{"no retry after the last delay", 11, 22 * time.Hour, 0, 0, 0},
+		{"no retry after maxAge", 3, 27 * time.Hour, 2 * time.Hour, 0, 0},
 	} {
 		now := noon.Add(c.age)
 		at, more := Next(c.attempts, noon, now, c.retryAfter, c.jitter)
 		if more != (c.want != 0) || more && at.Sub(now) != c.want {
-			t.Errorf("%s: in %v, %v; want %v", c.what, at.Sub(now), more, c.want)
+			t.Errorf("%s: delay = %v, retry = %v; want %v", c.what, at.Sub(now), more, c.want)
 		}
 	}
 }
@@ -52,12 +52,12 @@ func TestNext_RetriesForAboutADay(t *testing.T) {
 			attempts = attempts + 1
 		}
 		if age := last.Sub(noon); attempts != len(retryDelays)+1 || age < 20*time.Hour || age > maxAge {
-			t.Errorf("there are %d attempts in %v", attempts, age)
+			t.Errorf("there are %d attempts in %v, want every retry used, within 20 hours to maxAge", attempts, age)
 		}
 	})
 }
 
-func TestRetryAfter(t *testing.T) {
+func TestParseRetryAfter_ReadsSecondsAndDates(t *testing.T) {
 	for header, want := range map[string]time.Duration{
 		"120":                            2 * time.Minute,
 		"0":                              0,

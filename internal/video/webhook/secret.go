@@ -51,5 +51,5 @@ func (s Secret) Reveal() string {
 	return *s.text
 }
 
-// String implements fmt.Stringer, for logs.
+// String returns a placeholder, so that the key does not appear in logs.
 func (s Secret) String() string { return secretPrefix + "(hidden)" }

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestSecrets(t *testing.T) {
+func TestParseSecret_AcceptsOnlyCanonicalSecrets(t *testing.T) {
 	encodedKey := func(n int) string { return base64.StdEncoding.EncodeToString(make([]byte, n)) }
 	for text, valid := range map[string]bool{
 		"whsec_" + encodedKey(24):                    true,
@@ -31,11 +31,11 @@ func TestSecrets(t *testing.T) {
 	one := NewSecret()
 	other := NewSecret()
 	if _, err := ParseSecret(one.Reveal()); err != nil || one.Reveal() == other.Reveal() {
-		t.Errorf("%v: new secrets are %s and %s", err, one.Reveal(), other.Reveal())
+		t.Errorf("%v: new secrets are %s and %s, want two valid, different secrets", err, one.Reveal(), other.Reveal())
 	}
 }
 
-func TestSecretsAreNotPrinted(t *testing.T) {
+func TestSecret_IsNeverPrinted(t *testing.T) {
 	secret := NewSecret()
 	key, err := base64.StdEncoding.DecodeString(strings.TrimPrefix(secret.Reveal(), "whsec_"))
 	if err != nil {

@@ -128,7 +128,7 @@ func (r Rules) controlDial(_, address string, _ syscall.RawConn) error {
 
 // Send makes one attempt, which takes at most 20 s. now is the timestamp that is signed.
 func (s *Sender) Send(ctx context.Context, to Endpoint, m Message, now time.Time) Result {
-	request, err := s.request(to, m, now)
+	request, err := s.newRequest(to, m, now)
 	if err != nil {
 		return Result{Outcome: Refused, Err: fmt.Errorf("send webhook %q: %w", m.ID, err)}
 	}
@@ -140,8 +140,8 @@ func (s *Sender) Send(ctx context.Context, to Endpoint, m Message, now time.Time
 	return result
 }
 
-// request validates a message and its destination, and returns the signed HTTP request.
-func (s *Sender) request(to Endpoint, m Message, now time.Time) (*http.Request, error) {
+// newRequest validates a message and its destination, and returns the signed HTTP request.
+func (s *Sender) newRequest(to Endpoint, m Message, now time.Time) (*http.Request, error) {
 	if err := CheckURL(to.URL, s.rules); err != nil {
 		return nil, err
 	}

@@ -24,7 +24,7 @@ import (
 // localRules allows requests to the tests' loopback servers.
 var localRules = Rules{Private: true, PlainHTTP: true}
 
-var event = Message{ID: "msg_1", Body: []byte(`{"type":"video.completed"}`)}
+var testMessage = Message{ID: "msg_1", Body: []byte(`{"type":"video.completed"}`)}
 
 // TestMain sets a proxy address on which nothing listens. net/http reads the environment only once, so this must
 // precede the first test.
@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func receiver(t *testing.T, handler http.HandlerFunc) *httptest.Server {
+func startReceiver(t *testing.T, handler http.HandlerFunc) *httptest.Server {
 	server := httptest.NewServer(handler)
 	t.Cleanup(server.Close)
 	return server
@@ -59,15 +59,15 @@ func TestSend_SignsWithBothSecretsDuringRotation(t *testing.T) {
 	other := NewSecret()
 	var got http.Header
 	var body []byte
-	server := receiver(t, func(w http.ResponseWriter, r *http.Request) {
+	server := startReceiver(t, func(w http.ResponseWriter, r *http.Request) {
 		got = r.Header
 		body, _ = io.ReadAll(r.Body)
 	})
 	sender := NewSender(localRules, nil)
 	for _, now := range []time.Time{time.Now(), time.Now().Add(time.Minute)} {
-		result := sender.Send(t.Context(), Endpoint{server.URL, []Secret{old, next}}, event, now)
+		result := sender.Send(t.Context(), Endpoint{server.URL, []Secret{old, next}}, testMessage, now)
 		if result.Outcome != Delivered || result.Status != 200 || result.Err != nil {
-			t.Fatalf("%+v", result)
+			t.Fatalf("Send = %+v, want it delivered", result)
 		}
 		for secret, known := range map[Secret]bool{old: true, next: true, other: false} {
 			key, err := standardwebhooks.NewWebhook(secret.Reveal())
@@ -78,14 +78,14 @@ func TestSend_SignsWithBothSecretsDuringRotation(t *testing.T) {
 				t.Errorf("verify %s in %v: %v", body, got, err)
 			}
 		}
-		if got.Get("webhook-id") != event.ID || got.Get("User-Agent") != "gangd-webhooks" || got.Get("Content-Type") != "application/json" {
-			t.Errorf("its headers are %v", got)
+		if got.Get("webhook-id") != testMessage.ID || got.Get("User-Agent") != "gangd-webhooks" || got.Get("Content-Type") != "application/json" {
+			t.Errorf("the request's headers are %v, want the event's ID, gangd's user agent and JSON", got)
 		}
 	}
 }
 
 func TestSend_MapsStatusesToOutcomes(t *testing.T) {
-	elsewhere := receiver(t, func(http.ResponseWriter, *http.Request) { t.Error("a redirect was followed") })
+	elsewhere := startReceiver(t, func(http.ResponseWriter, *http.Request) { t.Error("a redirect was followed") })
 	for _, c := range []struct {
 		status     int
 		header     string
@@ -104,13 +104,13 @@ func TestSend_MapsStatusesToOutcomes(t *testing.T) {
 		{status: 429, header: "Retry-After", value: "120", want: Retry, retryAfter: 2 * time.Minute},
 		{status: 503, header: "Retry-After", value: noon.Add(time.Hour).Format(http.TimeFormat), want: Retry, retryAfter: time.Hour},
 	} {
-		server := receiver(t, func(w http.ResponseWriter, r *http.Request) {
+		server := startReceiver(t, func(w http.ResponseWriter, r *http.Request) {
 			if c.header != "" {
 				w.Header().Set(c.header, c.value)
 			}
 			w.WriteHeader(c.status)
 		})
-		got := NewSender(localRules, nil).Send(t.Context(), endpointAt(server.URL), event, noon)
+		got := NewSender(localRules, nil).Send(t.Context(), endpointAt(server.URL), testMessage, noon)
 		if got.Outcome != c.want || got.Status != c.status || got.RetryAfter != c.retryAfter || (got.Err == nil) != (c.want == Delivered) {
 			t.Errorf("%d: %+v", c.status, got)
 		}
@@ -118,8 +118,8 @@ func TestSend_MapsStatusesToOutcomes(t *testing.T) {
 }
 
 func TestSend_RefusesInvalidMessagesAndDestinations(t *testing.T) {
-	server := receiver(t, func(http.ResponseWriter, *http.Request) { t.Error("it was sent") })
-	long := event
+	server := startReceiver(t, func(http.ResponseWriter, *http.Request) { t.Error("the receiver got a request, want none") })
+	long := testMessage
 	long.Body = make([]byte, 20_001)
 	for _, c := range []struct {
 		why     string
@@ -127,13 +127,13 @@ func TestSend_RefusesInvalidMessagesAndDestinations(t *testing.T) {
 		to      Endpoint
 		message Message
 	}{
-		{"use https", Rules{Private: true}, endpointAt(server.URL), event},
-		{"127.0.0.1", Rules{PlainHTTP: true}, endpointAt(server.URL), event},
+		{"use https", Rules{Private: true}, endpointAt(server.URL), testMessage},
+		{"127.0.0.1", Rules{PlainHTTP: true}, endpointAt(server.URL), testMessage},
 		{"20000", localRules, endpointAt(server.URL), long},
 		{"ID", localRules, endpointAt(server.URL), Message{ID: "msg.1"}},
-		{"0 secrets", localRules, Endpoint{URL: server.URL}, event},
-		{"6 secrets", localRules, Endpoint{server.URL, make([]Secret, 6)}, event},
-		{"empty", localRules, Endpoint{server.URL, make([]Secret, 1)}, event},
+		{"0 secrets", localRules, Endpoint{URL: server.URL}, testMessage},
+		{"6 secrets", localRules, Endpoint{server.URL, make([]Secret, 6)}, testMessage},
+		{"empty", localRules, Endpoint{server.URL, make([]Secret, 1)}, testMessage},
 	} {
 		got := NewSender(c.rules, nil).Send(t.Context(), c.to, c.message, noon)
 		if got.Outcome != Refused || !strings.Contains(got.Err.Error(), c.why) {
@@ -143,31 +143,31 @@ func TestSend_RefusesInvalidMessagesAndDestinations(t *testing.T) {
 }
 
 func TestSend_RefusesNameThatResolvesToLoopback(t *testing.T) {
-	server := receiver(t, func(http.ResponseWriter, *http.Request) { t.Error("it was sent") })
+	server := startReceiver(t, func(http.ResponseWriter, *http.Request) { t.Error("the receiver got a request, want none") })
 	_, port, _ := net.SplitHostPort(server.Listener.Addr().String())
-	got := NewSender(Rules{PlainHTTP: true}, fakeResolver("127.0.0.1")).Send(t.Context(), endpointAt("http://hooks.example.com:"+port), event, noon)
+	got := NewSender(Rules{PlainHTTP: true}, fakeResolver("127.0.0.1")).Send(t.Context(), endpointAt("http://hooks.example.com:"+port), testMessage, noon)
 	if got.Outcome != Refused {
-		t.Errorf("%+v", got)
+		t.Errorf("Send = %+v, want it refused", got)
 	}
 }
 
 // A name can resolve to a different address on each lookup (DNS rebinding).
 func TestSend_ChecksTheAddressOfEachConnection(t *testing.T) {
-	server := receiver(t, func(w http.ResponseWriter, r *http.Request) { w.Header().Set("Connection", "close") })
+	server := startReceiver(t, func(w http.ResponseWriter, r *http.Request) { w.Header().Set("Connection", "close") })
 	_, port, _ := net.SplitHostPort(server.Listener.Addr().String())
 	sender := NewSender(localRules, fakeResolver("127.0.0.1", "0.0.0.0" /* would reach it too */, "127.0.0.1"))
 	for i, want := range []Outcome{Delivered, Refused, Delivered} {
-		if got := sender.Send(t.Context(), endpointAt("http://hooks.example.com:"+port), event, noon); got.Outcome != want {
+		if got := sender.Send(t.Context(), endpointAt("http://hooks.example.com:"+port), testMessage, noon); got.Outcome != want {
 			t.Errorf("%d: %+v, want %s", i, got, want)
 		}
 	}
 }
 
 func TestSend_IgnoresProxyEnvironment(t *testing.T) {
-	server := receiver(t, func(http.ResponseWriter, *http.Request) {})
+	server := startReceiver(t, func(http.ResponseWriter, *http.Request) {})
 	_, port, _ := net.SplitHostPort(server.Listener.Addr().String())
-	if got := NewSender(localRules, fakeResolver("127.0.0.1")).Send(t.Context(), endpointAt("http://hooks.example.com:"+port), event, noon); got.Outcome != Delivered {
-		t.Errorf("%+v", got)
+	if got := NewSender(localRules, fakeResolver("127.0.0.1")).Send(t.Context(), endpointAt("http://hooks.example.com:"+port), testMessage, noon); got.Outcome != Delivered {
+		t.Errorf("Send = %+v, want it delivered", got)
 	}
 }
 
@@ -178,7 +178,7 @@ func TestSend_VerifiesTheTLSHostName(t *testing.T) {
 	for host, want := range map[string]Outcome{"example.com": Delivered, "example.org": Retry} {
 		sender := NewSender(Rules{Private: true}, fakeResolver("127.0.0.1"))
 		sender.transport.TLSClientConfig = &tls.Config{RootCAs: server.Client().Transport.(*http.Transport).TLSClientConfig.RootCAs}
-		if got := sender.Send(t.Context(), endpointAt("https://"+host+":"+port), event, noon); got.Outcome != want {
+		if got := sender.Send(t.Context(), endpointAt("https://"+host+":"+port), testMessage, noon); got.Outcome != want {
 			t.Errorf("%s: %+v, want %s", host, got, want)
 		}
 	}
@@ -186,7 +186,7 @@ func TestSend_VerifiesTheTLSHostName(t *testing.T) {
 
 func TestSend_TimesOutOnSlowReceiver(t *testing.T) {
 	entered := make(chan struct{}, 1)
-	server := receiver(t, func(w http.ResponseWriter, r *http.Request) {
+	server := startReceiver(t, func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body) // only then does the server notice that the sender has disconnected
 		entered <- struct{}{}
 		<-r.Context().Done()
@@ -197,12 +197,12 @@ func TestSend_TimesOutOnSlowReceiver(t *testing.T) {
 		<-entered
 		cancel()
 	}()
-	if got := sender.Send(ctx, endpointAt(server.URL), event, noon); got.Outcome != Retry || !errors.Is(got.Err, context.Canceled) {
-		t.Errorf("after cancellation: %+v", got)
+	if got := sender.Send(ctx, endpointAt(server.URL), testMessage, noon); got.Outcome != Retry || !errors.Is(got.Err, context.Canceled) {
+		t.Errorf("after cancellation: %+v, want a retry and context.Canceled", got)
 	}
 	sender.timeout = time.Millisecond
-	if got := sender.Send(t.Context(), endpointAt(server.URL), event, noon); got.Outcome != Retry || !errors.Is(got.Err, context.DeadlineExceeded) {
-		t.Errorf("after the timeout: %+v", got)
+	if got := sender.Send(t.Context(), endpointAt(server.URL), testMessage, noon); got.Outcome != Retry || !errors.Is(got.Err, context.DeadlineExceeded) {
+		t.Errorf("after the timeout: %+v, want a retry and context.DeadlineExceeded", got)
 	}
 }
 
@@ -211,28 +211,28 @@ func TestSend_LimitsEndlessResponses(t *testing.T) {
 		answer http.HandlerFunc
 		want   Outcome
 	}{
-		"a body": {func(w http.ResponseWriter, r *http.Request) {
+		"an endless body": {func(w http.ResponseWriter, r *http.Request) {
 			for {
 				if _, err := w.Write(make([]byte, 1024)); err != nil {
 					return
 				}
 			}
 		}, Delivered},
-		"a body that breaks off": {func(w http.ResponseWriter, r *http.Request) {
+		"a truncated body": {func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Length", "100")
 			_, _ = w.Write([]byte("{"))
 		}, Delivered},
-		"headers": {func(w http.ResponseWriter, r *http.Request) {
+		"oversized headers": {func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("X-Long", strings.Repeat("a", 1<<20))
 		}, Retry},
-		"early hints": {func(w http.ResponseWriter, r *http.Request) {
+		"endless early hints": {func(w http.ResponseWriter, r *http.Request) {
 			for r.Context().Err() == nil {
 				w.WriteHeader(http.StatusEarlyHints)
 			}
 		}, Retry},
 	} {
 		t.Run(what, func(t *testing.T) {
-			if got := NewSender(localRules, nil).Send(t.Context(), endpointAt(receiver(t, c.answer).URL), event, noon); got.Outcome != c.want {
+			if got := NewSender(localRules, nil).Send(t.Context(), endpointAt(startReceiver(t, c.answer).URL), testMessage, noon); got.Outcome != c.want {
 				t.Errorf("%+v, want %s", got, c.want)
 			}
 		})
@@ -242,7 +242,7 @@ func TestSend_LimitsEndlessResponses(t *testing.T) {
 func TestSend_LimitsConcurrencyPerHost(t *testing.T) {
 	entered := make(chan struct{})
 	release := make(chan struct{})
-	server := receiver(t, func(w http.ResponseWriter, r *http.Request) {
+	server := startReceiver(t, func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.Host, "slow") {
 			entered <- struct{}{}
 			<-release
@@ -251,13 +251,13 @@ func TestSend_LimitsConcurrencyPerHost(t *testing.T) {
 	_, port, _ := net.SplitHostPort(server.Listener.Addr().String())
 	sender := NewSender(localRules, fakeResolver("127.0.0.1"))
 	send := func(host string) Result {
-		return sender.Send(t.Context(), endpointAt("http://"+host+".example.com:"+port), event, noon)
+		return sender.Send(t.Context(), endpointAt("http://"+host+".example.com:"+port), testMessage, noon)
 	}
 	var sending sync.WaitGroup
 	for range maxPerHost {
 		sending.Go(func() {
 			if got := send("slow"); got.Outcome != Delivered {
-				t.Errorf("%+v", got)
+				t.Errorf("Send = %+v, want it delivered", got)
 			}
 		})
 	}
@@ -265,10 +265,10 @@ func TestSend_LimitsConcurrencyPerHost(t *testing.T) {
 		<-entered
 	}
 	if got := send("SLOW"); got.Outcome != Retry || !errors.Is(got.Err, ErrBusy) {
-		t.Errorf("one more to that host: %+v", got)
+		t.Errorf("a request beyond the host's limit = %+v, want ErrBusy", got)
 	}
 	if got := send("other"); got.Outcome != Delivered {
-		t.Errorf("one to another host: %+v", got)
+		t.Errorf("a request to another host = %+v, want it delivered", got)
 	}
 	close(release)
 	sending.Wait()
@@ -276,16 +276,16 @@ func TestSend_LimitsConcurrencyPerHost(t *testing.T) {
 
 // fakeResolver resolves any name to each of the addresses in turn, and then repeats the last one.
 func fakeResolver(addresses ...string) *net.Resolver {
-	var asked atomic.Int64
+	var lookups atomic.Int64
 	return &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
-		ours, theirs := net.Pipe()
+		clientConn, serverConn := net.Pipe()
 		go func() {
-			defer theirs.Close()
-			_ = serveDNS(theirs, func() netip.Addr {
-				return netip.MustParseAddr(addresses[min(int(asked.Add(1)), len(addresses))-1])
+			defer serverConn.Close()
+			_ = serveDNS(serverConn, func() netip.Addr {
+				return netip.MustParseAddr(addresses[min(int(lookups.Add(1)), len(addresses))-1])
 			})
 		}()
-		return ours, nil
+		return clientConn, nil
 	}}
 }
 

@@ -72,7 +72,7 @@ func TestCheckURL_RefusesNonPublicAddressesInAnySpelling(t *testing.T) {
 	for _, host := range nonPublicHosts {
 		for _, port := range []string{"", ":443"} {
 			if CheckURL("https://"+host+port, Rules{}) == nil {
-				t.Errorf("%s%s passes", host, port)
+				t.Errorf("CheckURL accepted %s%s", host, port)
 			}
 		}
 	}
@@ -96,7 +96,7 @@ func FuzzCheckURL(f *testing.F) {
 		}
 		to, err := netip.ParseAddr(strings.TrimSuffix(request.URL.Hostname(), "."))
 		if request.URL.Scheme != "https" || err == nil && (!to.IsGlobalUnicast() || to.IsPrivate()) {
-			t.Errorf("%q passes", text)
+			t.Errorf("CheckURL accepted %q, which is not a public HTTPS URL", text)
 		}
 	})
 }

@@ -14,7 +14,7 @@ import (
 type Clip struct {
 	Name                                  string
 	Width, Height, FPS, Seconds, Megabits int
-	Preset                                string // of x264; ultrafast turns off CABAC and deblocking, and decodes two to three times as fast
+	Preset                                string // the x264 preset; ultrafast turns off CABAC and deblocking, and decodes two to three times as fast
 }
 
 // Clips are a typical video and a final render.
