@@ -17,8 +17,8 @@ import (
 	"github.com/gangd/gangd/internal/auth/audit"
 )
 
-// Gate authenticates tokens. An error of Enter wraps auth.ErrMissing, auth.ErrUnknown or auth.ErrUnmapped, or else
-// means that the token cannot be checked at the moment.
+// Gate authenticates tokens. An error from Authenticate wraps auth.ErrMissing, auth.ErrUnknown or auth.ErrUnmapped.
+// Any other error means that the token cannot be checked at the moment.
 type Gate interface {
 	Authenticate(ctx context.Context, secret string) (auth.Token, error)
 	// WatchToken returns a context that is cancelled when the token expires or is revoked. The caller must call release.
@@ -31,10 +31,10 @@ type Auditor interface{ Write(audit.Entry) }
 // withAccessControl admits only the callers that may use a route. It audits changes and refused requests.
 func (s *Server) withAccessControl(rt rest.Route, next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		v := &rest.RequestInfo{Scope: rt.Access.Scope(), BaseURL: baseURL(r), AllowedOrigin: s.fromAllowedOrigin(r, rt)}
-		r = r.WithContext(rest.WithInfo(r.Context(), v))
-		defer func() { s.writeAudit(w, r, v) }()
-		if err := s.authorize(r, rt.Access, v); err != nil {
+		info := &rest.RequestInfo{Scope: rt.Access.Scope(), BaseURL: baseURL(r), AllowedOrigin: s.fromAllowedOrigin(r, rt)}
+		r = r.WithContext(rest.WithInfo(r.Context(), info))
+		defer func() { s.writeAudit(w, r, info) }()
+		if err := s.authorize(r, rt.Access, info); err != nil {
 			s.fail(w, r, err)
 			return
 		}
@@ -43,7 +43,7 @@ func (s *Server) withAccessControl(rt rest.Route, next http.HandlerFunc) http.Ha
 			s.fail(w, r, rest.Invalid("", "invalid query string: %v; percent-encode its values", err))
 			return
 		}
-		if v.Caller.Role == auth.Viewer {
+		if info.Caller.Role == auth.Viewer {
 			next(viewerResponse{w}, r)
 			return
 		}
@@ -51,37 +51,38 @@ func (s *Server) withAccessControl(rt rest.Route, next http.HandlerFunc) http.Ha
 	}
 }
 
-func (s *Server) authorize(r *http.Request, to rest.Access, v *rest.RequestInfo) (err error) {
+// authorize authenticates the caller, records it in info, and returns an error unless it may use a route of this access level.
+func (s *Server) authorize(r *http.Request, access rest.Access, info *rest.RequestInfo) (err error) {
 	local, isLocal := r.Context().Value(localCallerKey{}).(auth.Token)
 	switch {
 	case isLocal:
 	case s.gate == nil:
-		v.Caller.Role = auth.Operator
-		if to == rest.Public {
+		info.Caller.Role = auth.Operator
+		if access == rest.Public {
 			return nil
 		}
-		return checkOrigin(r, v.AllowedOrigin)
-	case to == rest.Public:
+		return checkOrigin(r, info.AllowedOrigin)
+	case access == rest.Public:
 		return nil
-	case to == rest.Linked && videoapi.IsLink(r):
-		v.Caller.Role = auth.Operator
-		v.ByLink = true
+	case access == rest.Linked && videoapi.IsLink(r):
+		info.Caller.Role = auth.Operator
+		info.ByLink = true
 		return nil
 	}
-	v.Caller = local
+	info.Caller = local
 	if !isLocal {
-		v.Caller, err = s.gate.Authenticate(r.Context(), bearer(r))
+		info.Caller, err = s.gate.Authenticate(r.Context(), bearerToken(r))
 		if err != nil {
 			return err
 		}
 	}
-	if !to.Allows(v.Caller.Role) {
+	if !access.Allows(info.Caller.Role) {
 		return &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden,
-			Message: fmt.Sprintf("permission denied for %s %s: token %s has role %s; required role: %s", r.Method, r.URL.Path, v.Caller.ID, v.Caller.Role, to.RequiredToken())}
+			Message: fmt.Sprintf("permission denied for %s %s: token %s has role %s; required role: %s", r.Method, r.URL.Path, info.Caller.ID, info.Caller.Role, access.RequiredToken())}
 	}
-	if !to.IgnoresScope() && !v.Caller.Scope.Allows(to.Scope()) {
+	if !access.IgnoresScope() && !info.Caller.Scope.Allows(access.Scope()) {
 		return &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden,
-			Message: fmt.Sprintf("permission denied for %s %s: token %s has scope %s; ask an operator for a token with scope %s", r.Method, r.URL.Path, v.Caller.ID, v.Caller.Scope, to.Scope())}
+			Message: fmt.Sprintf("permission denied for %s %s: token %s has scope %s; ask an operator for a token with scope %s", r.Method, r.URL.Path, info.Caller.ID, info.Caller.Scope, access.Scope())}
 	}
 	return nil
 }
@@ -92,7 +93,7 @@ var sameSite = http.NewCrossOriginProtection()
 // checkOrigin refuses a request that changes state and comes from a page of another site. Without authentication, any
 // page that a browser shows could otherwise use the API. A forwarded request was already checked by the first agent.
 func checkOrigin(r *http.Request, allowedOrigin bool) error {
-	if host := domainOf(r); host != "" {
+	if host := reboundDomain(r); host != "" {
 		return &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden,
 			Message: fmt.Sprintf("host %s is not allowed while authentication is disabled (DNS rebinding protection): use an IP address or localhost, or enable authentication", host)}
 	}
@@ -105,12 +106,14 @@ func checkOrigin(r *http.Request, allowedOrigin bool) error {
 	return nil
 }
 
-// domainOf returns the DNS name by which a request reached a loopback address. It returns "" for an IP address or a
-// local name. Such a name suggests DNS rebinding: an attacker points a domain at loopback after a browser has loaded
-// their page, which then counts as the same site.
-func domainOf(r *http.Request) string {
-	to, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	if to == nil || !to.IP.IsLoopback() {
+// reboundDomain returns the DNS name by which a request reached a loopback address. It returns "" for an IP address
+// or a local name.
+//
+// Any other name suggests DNS rebinding: an attacker points a domain at loopback after a browser has loaded their
+// page, which then counts as the same site.
+func reboundDomain(r *http.Request) string {
+	localAddr, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+	if localAddr == nil || !localAddr.IP.IsLoopback() {
 		return ""
 	}
 	host := r.Host
@@ -124,8 +127,8 @@ func domainOf(r *http.Request) string {
 	return host
 }
 
-// bearer returns the token in a request's headers. A token in the URL is not accepted, because URLs end up in logs.
-func bearer(r *http.Request) string {
+// bearerToken returns the token in a request's headers. A token in the URL is not accepted, because URLs end up in logs.
+func bearerToken(r *http.Request) string {
 	scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	if strings.EqualFold(scheme, "Bearer") {
 		return strings.TrimSpace(secret)
@@ -137,20 +140,23 @@ func bearer(r *http.Request) string {
 	return secret
 }
 
-func (s *Server) writeAudit(w http.ResponseWriter, r *http.Request, v *rest.RequestInfo) {
+// writeAudit adds a request to the audit log. It skips reads that were not denied, and requests that were forwarded,
+// which the leader audits.
+func (s *Server) writeAudit(w http.ResponseWriter, r *http.Request, info *rest.RequestInfo) {
 	status := 0
-	if out, is := w.(*response); is {
+	if out, ok := w.(*recordingWriter); ok {
 		status = out.status
 	}
-	reads := v.Exec == nil && (r.Method == http.MethodGet || r.Method == http.MethodHead)
-	if s.audit == nil || v.Forwarded || reads && status != http.StatusUnauthorized && status != http.StatusForbidden {
+	isRead := info.Exec == nil && (r.Method == http.MethodGet || r.Method == http.MethodHead)
+	denied := status == http.StatusUnauthorized || status == http.StatusForbidden
+	if s.audit == nil || info.Forwarded || isRead && !denied {
 		return
 	}
 	s.audit.Write(audit.Entry{
 		Time: time.Now().UTC(), Request: r.Header.Get(requestIDHeader),
-		Token: v.Caller.ID, Name: v.Caller.Name, Role: string(v.Caller.Role), Tenant: v.Caller.Tenant, Node: v.Caller.Node,
+		Token: info.Caller.ID, Name: info.Caller.Name, Role: string(info.Caller.Role), Tenant: info.Caller.Tenant, Node: info.Caller.Node,
 		Address: r.RemoteAddr, For: auth.Redact(r.Header.Get("X-Forwarded-For")),
-		Method: r.Method, Path: auth.Redact(r.URL.Path), Touched: v.Touched, Status: status, Exec: v.Exec,
+		Method: r.Method, Path: auth.Redact(r.URL.Path), Touched: info.Touched, Status: status, Exec: info.Exec,
 	})
 }
 

@@ -39,16 +39,16 @@ func (s *Server) arrayRoutes() []rest.Route {
 	}
 }
 
-// elements returns the elements of the array in the request's path, filtered for the caller.
-func (s *Server) elements(r *http.Request) ([]ganginfo.Status, error) {
+// requestedArray returns the elements of the array in the request's path, redacted for the caller.
+func (s *Server) requestedArray(r *http.Request) ([]ganginfo.Status, error) {
 	id, err := gangID(r)
 	if err != nil {
 		return nil, err
 	}
-	q, isTenant := s.queue(r).(tenantQueue)
+	q, isTenant := s.queueFor(r).(tenantQueue)
 	elements, err := s.arrays.Array(r.Context(), id, q.tenant)
-	if _, isViewer := s.queue(r).(viewerQueue); isViewer {
-		return viewAll(elements, withoutContent), err
+	if _, isViewer := s.queueFor(r).(viewerQueue); isViewer {
+		return convertAll(elements, withoutContent), err
 	}
 	if err != nil || !isTenant {
 		return elements, err
@@ -57,7 +57,7 @@ func (s *Server) elements(r *http.Request) ([]ganginfo.Status, error) {
 }
 
 func (s *Server) getArray(w http.ResponseWriter, r *http.Request) error {
-	elements, err := s.elements(r)
+	elements, err := s.requestedArray(r)
 	if err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func (s *Server) getArray(w http.ResponseWriter, r *http.Request) error {
 
 func (s *Server) changeArray(action gang.ArrayAction) rest.Handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
-		elements, err := s.elements(r)
+		elements, err := s.requestedArray(r)
 		if err != nil {
 			return err
 		}
@@ -78,10 +78,10 @@ func (s *Server) changeArray(action gang.ArrayAction) rest.Handler {
 	}
 }
 
-// refuseVideoDependencies keeps dependants from reading a video's unmoderated output.
+// refuseVideoDependencies refuses a gang that depends on a video's gang. Such a gang could read the video's unmoderated output.
 func refuseVideoDependencies(spec *gang.Spec) error {
 	for _, d := range spec.After {
-		if _, is := video.FromGangID(gang.ID(d.Target())); is {
+		if _, ok := video.FromGangID(gang.ID(d.Target())); ok {
 			return gang.NameRefused(spec.Name, gang.RefuseField(d.Attribute(), "a gang of the video service cannot be a dependency"))
 		}
 	}

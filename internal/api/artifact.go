@@ -16,42 +16,42 @@ import (
 
 var anyFile = rest.File{"*/*"}
 
-func (s *Server) artifact(w http.ResponseWriter, r *http.Request) error {
+func (s *Server) getArtifact(w http.ResponseWriter, r *http.Request) error {
 	if r.URL.Query().Has("member") {
-		return s.memberOutput(w, r)
+		return s.sendMemberOutput(w, r)
 	}
 	return s.sendArtifact(w, r, "artifact", func(g ganginfo.Status) *gang.Artifact { return g.Artifact })
 }
 
-func (s *Server) thumbnail(w http.ResponseWriter, r *http.Request) error {
+func (s *Server) getThumbnail(w http.ResponseWriter, r *http.Request) error {
 	return s.sendArtifact(w, r, "thumbnail", func(g ganginfo.Status) *gang.Artifact { return g.Thumbnail })
 }
 
-// sendArtifact sends the artifact that of selects from the gang's status. what names it in errors.
-func (s *Server) sendArtifact(w http.ResponseWriter, r *http.Request, what string, of func(ganginfo.Status) *gang.Artifact) error {
-	g, err := s.gang(r)
+// sendArtifact sends the artifact that selectArtifact picks from the gang's status. description names the artifact in errors.
+func (s *Server) sendArtifact(w http.ResponseWriter, r *http.Request, description string, selectArtifact func(ganginfo.Status) *gang.Artifact) error {
+	g, err := s.requestedGang(r)
 	if err != nil {
 		return err
 	}
-	if v, isVideo := video.FromGangID(g.ID); isVideo { // the ID shows this even if the specification is lost
-		// Moderation has not checked it yet, or has rejected it.
+	if v, isVideo := video.FromGangID(g.ID); isVideo { // the ID identifies a video's gang even if its specification is lost
+		// The gang's raw output is never served, because moderation may not have checked it yet, or may have rejected it.
 		return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNoArtifact, Param: "id",
 			Message: fmt.Sprintf("%s belongs to a video: download it from /v1/videos/%s/content", g.ID, v)}
 	}
-	a := of(g)
+	a := selectArtifact(g)
 	if a == nil {
 		return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNoArtifact, Param: "id",
-			Message: fmt.Sprintf("%s (%s) has no %s", g.ID, g.State, what)}
+			Message: fmt.Sprintf("%s (%s) has no %s", g.ID, g.State, description)}
 	}
 	body, err := s.blobs.Open(r.Context(), a.Key)
 	if err != nil {
-		return blobProblem(g.ID, what, a.Key, err)
+		return blobProblem(g.ID, description, a.Key, err)
 	}
 	defer body.Close()
 	w.Header().Set("Cache-Control", "private, max-age=31536000, immutable")
-	named := *a // its key gives the download its extension
-	named.Key = strings.Replace(a.Key, gang.PiecesExtension, ".tar", 1)
-	rest.SendFile(w, r, s.log, string(g.ID), &named, body)
+	download := *a // SendFile takes the download's file extension from the key
+	download.Key = strings.Replace(a.Key, gang.PiecesExtension, ".tar", 1)
+	rest.SendFile(w, r, s.log, string(g.ID), &download, body)
 	return nil
 }
 

@@ -13,7 +13,7 @@ import (
 
 const (
 	maxBulkCancels = 8
-	// parallelCancels lets the cancellations of one request share Consul transactions.
+	// parallelCancels is how many cancellations of one request run concurrently, so that they share Consul transactions.
 	parallelCancels = 16
 )
 
@@ -26,7 +26,7 @@ func (s *Server) cancelMany(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	results := make([]client.CancelResult, len(body.IDs))
-	queue := s.queue(r)
+	queue := s.queueFor(r)
 	group, ctx := errgroup.WithContext(r.Context())
 	group.SetLimit(parallelCancels)
 	for i, id := range body.IDs {
@@ -48,11 +48,12 @@ func (s *Server) cancelMany(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// cancelOne returns an error only if the whole request should be repeated.
+// cancelOne cancels one gang of a bulk request. A gang that is missing or has ended is reported in the result. An
+// error means that the whole request should be repeated.
 func cancelOne(ctx context.Context, queue Queue, id string) (client.CancelResult, error) {
 	g, err := queue.Gang(ctx, gang.ID(id))
 	switch {
-	case err != nil, cancelOrdered(g):
+	case err != nil, isCancelRequested(g):
 	case g.State.Terminal():
 		return client.CancelResult{ID: id, Code: client.CodeEnded, Error: "has already " + string(g.State)}, nil
 	default:

@@ -16,7 +16,7 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// maxCheckpointLists bounds the lists of files that are in memory at once.
+// maxCheckpointLists limits the concurrent requests for a checkpoint's file list, because each list is held in memory.
 const maxCheckpointLists = 4
 
 // Checkpoints reads directory checkpoints. Its errors wrap gang.ErrNotDownloadable unless the blob store has failed.
@@ -32,18 +32,18 @@ func (s *Server) checkpointRoutes() []rest.Route {
 		{Method: "GET", Path: "/v1/gangs/{id}/checkpoint", Serve: limitConcurrency(maxCheckpointLists, s.listCheckpoint), Access: rest.Tenants, ID: "listCheckpointFiles",
 			Summary:   "List the files of a gang's newest directory checkpoint",
 			Responses: rest.Responses{200: client.CheckpointFiles{}}, Errors: []int{400, 404}},
-		{Method: "GET", Path: "/v1/gangs/{id}/checkpoint/content", Serve: s.checkpointContent, Access: rest.Tenants, Mode: rest.Stream, ID: "getCheckpointFile",
+		{Method: "GET", Path: "/v1/gangs/{id}/checkpoint/content", Serve: s.getCheckpointFile, Access: rest.Tenants, Mode: rest.Stream, ID: "getCheckpointFile",
 			Summary:   "Download a file of a gang's checkpoint",
 			Responses: rest.Responses{200: anyFile, 206: anyFile, 304: nil, 416: nil}, Params: "key Range", Errors: []int{400, 404}},
 	}
 }
 
 func (s *Server) listCheckpoint(w http.ResponseWriter, r *http.Request) error {
-	g, err := s.gang(r)
+	g, err := s.requestedGang(r)
 	if err != nil {
 		return err
 	}
-	// The record of a stopped gang can lack its last save.
+	// The record of a stopped gang may not list its last checkpoint yet. Refuse the request rather than serve an older one.
 	if err := g.CheckNewestKnown(); err != nil && (g.State != gang.Running || len(g.Checkpoints()) == 0 && len(g.Local) > 0) {
 		return err
 	}
@@ -56,13 +56,13 @@ func (s *Server) listCheckpoint(w http.ResponseWriter, r *http.Request) error {
 	}
 	rest.WriteJSON(w, http.StatusOK, client.CheckpointFiles{
 		Checkpoint: savedView(g.Checkpoints()[0]), PerRank: perRank,
-		Files: viewAll(files, func(f client.CheckpointFile) client.CheckpointFile { return client.CheckpointFile(f) }),
+		Files: convertAll(files, func(f client.CheckpointFile) client.CheckpointFile { return client.CheckpointFile(f) }),
 	})
 	return nil
 }
 
-func (s *Server) checkpointContent(w http.ResponseWriter, r *http.Request) error {
-	g, err := s.gang(r)
+func (s *Server) getCheckpointFile(w http.ResponseWriter, r *http.Request) error {
+	g, err := s.requestedGang(r)
 	if err != nil {
 		return err
 	}
@@ -80,11 +80,11 @@ func (s *Server) checkpointContent(w http.ResponseWriter, r *http.Request) error
 }
 
 func checkDownloadable(g ganginfo.Status, now time.Time) error {
-	makesVideo := func(id gang.ID) bool { _, makes := video.FromGangID(id); return makes }
+	isVideoGang := func(id gang.ID) bool { _, ok := video.FromGangID(id); return ok }
 	var why string
 	switch {
-	case makesVideo(g.ID) || slices.ContainsFunc(g.Saved, func(s gang.Saved) bool { return makesVideo(s.FromGang) }):
-		why = "it belongs to a video" // and would bypass moderation
+	case isVideoGang(g.ID) || slices.ContainsFunc(g.Saved, func(s gang.Saved) bool { return isVideoGang(s.FromGang) }):
+		why = "it belongs to a video" // a download would bypass moderation
 	case g.CheckpointsExpired(now):
 		why = "it has expired (retain)"
 	case len(g.Checkpoints()) == 0 && len(g.PartialAttempts()) > 0:

@@ -33,18 +33,18 @@ func TestCheckpointRoutes_AccessControl(t *testing.T) {
 		a.gangs = append(a.gangs, ganginfo.Status{Record: gang.Record{ID: id, Tenant: tenant, State: gang.Queued, Saved: []gang.Saved{m.Saved}}})
 		return shard.Key
 	}
-	const ofVideo, heir, runner, unlisted = "video-u2kuj3lraae8ulpann-9ljfnv2s", "heir-00000000", "runner-00000000", "unlisted-00000000"
+	const ofVideo, inheritor, runner, unlisted = "video-u2kuj3lraae8ulpann-9ljfnv2s", "heir-00000000", "runner-00000000", "unlisted-00000000"
 	unlistedKey := save(unlisted, "acme", "f")
 	videoKey := save(ofVideo, "acme", "f")
-	ourKey := save(ours, "acme", "f")
-	theirKey := save(theirs, "other", "f")
+	ourKey := save(ourGang, "acme", "f")
+	theirKey := save(theirGang, "other", "f")
 	runnerKey := save(runner, "acme", "")
 	a.gangs[0].HasCheckpointData = true
 	a.gangs[0].Unlisted = 1
-	inherits := gang.Record{ID: heir, Tenant: "acme", State: gang.Queued}
+	inherits := gang.Record{ID: inheritor, Tenant: "acme", State: gang.Queued}
 	inherits.Inherit(&a.gangs[1].Record)
 	a.gangs = append(a.gangs, ganginfo.Status{Record: inherits})
-	pooled, err := store.PutContent(t.Context(), "checkpoints/"+string(theirs)+"/files/000001/", strings.NewReader("state"), ".state", "text/plain")
+	pooled, err := store.PutContent(t.Context(), "checkpoints/"+string(theirGang)+"/files/000001/", strings.NewReader("state"), ".state", "text/plain")
 	must(err)
 
 	for _, c := range []struct {
@@ -53,15 +53,15 @@ func TestCheckpointRoutes_AccessControl(t *testing.T) {
 		key           string
 		list, content int
 	}{
-		{"owner", a.acme, ours, ourKey, 200, 200},
-		{"operator", a.operator, theirs, pooled.Key, 200, 200},
-		{"another tenant", a.acme, theirs, theirKey, 404, 404},
-		{"another gang's key", a.acme, ours, theirKey, 200, 404},
-		{"another gang's pool", a.acme, ours, pooled.Key, 200, 404},
-		{"relative key", a.acme, ours, "checkpoints/" + string(ours) + "/files/../../../" + pooled.Key, 200, 404},
-		{"no key", a.acme, ours, "", 200, 404},
+		{"owner", a.acme, ourGang, ourKey, 200, 200},
+		{"operator", a.operator, theirGang, pooled.Key, 200, 200},
+		{"another tenant", a.acme, theirGang, theirKey, 404, 404},
+		{"another gang's key", a.acme, ourGang, theirKey, 200, 404},
+		{"another gang's pool", a.acme, ourGang, pooled.Key, 200, 404},
+		{"relative key", a.acme, ourGang, "checkpoints/" + string(ourGang) + "/files/../../../" + pooled.Key, 200, 404},
+		{"no key", a.acme, ourGang, "", 200, 404},
 		{"video", a.operator, ofVideo, videoKey, 404, 404},
-		{"inherited from a video", a.acme, heir, videoKey, 404, 404},
+		{"inherited from a video", a.acme, inheritor, videoKey, 404, 404},
 		{"runner protocol", a.acme, runner, runnerKey, 404, 404},
 		{"last save unknown", a.acme, unlisted, unlistedKey, 503, 200},
 	} {

@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// The CLI's golden tests cover the other client methods against this server.
+// client returns a client that uses the token. The CLI's golden tests cover the client methods that these tests do not.
 
 func (a *securedAgent) client(t *testing.T, token string) *client.Client {
 	t.Helper()
@@ -19,7 +19,7 @@ func (a *securedAgent) client(t *testing.T, token string) *client.Client {
 	return c
 }
 
-func TestClientSubmitsAndLists(t *testing.T) {
+func TestClient_SubmitsAndListsGangs(t *testing.T) {
 	a := newSecuredAgent(t)
 	c := a.client(t, a.acme)
 	ctx := t.Context()
@@ -44,8 +44,8 @@ func TestClientSubmitsAndLists(t *testing.T) {
 	}
 }
 
-func TestClientManagesWebhooks(t *testing.T) {
-	a := newSecuredAgentWith(t, Options{Videos: newVideos(), Webhooks: newVideos()})
+func TestClient_ManagesWebhooks(t *testing.T) {
+	a := newSecuredAgentWith(t, Options{Videos: newFakeVideos(), Webhooks: newFakeVideos()})
 	c := a.client(t, a.acme)
 	ctx := t.Context()
 	created, err := c.CreateWebhook(ctx, client.WebhookRequest{URL: "https://acme.example/hook"})

@@ -13,20 +13,20 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-func TestClientManagesVideos(t *testing.T) {
+func TestClient_ManagesVideos(t *testing.T) {
 	s := newVideoAgent(t)
 	c := s.client(t, s.acme)
 	ctx := t.Context()
-	req := client.VideoRequest{Prompt: "a cat", Seconds: 8, InputReference: client.NewImageReference([]byte(pixel))}
+	req := client.VideoRequest{Prompt: "a cat", Seconds: 8, InputReference: client.NewImageReference([]byte(fakePNG))}
 	v, err := c.CreateVideo(ctx, req, "order")
-	if err != nil || v.Seconds != "8" || v.Status.Terminal() || string(s.videos.lastRequest.Image) != pixel {
+	if err != nil || v.Seconds != "8" || v.Status.Terminal() || string(s.fakeVideos.lastRequest.Image) != fakePNG {
 		t.Fatalf("CreateVideo: %+v, %v", v, err)
 	}
 	if again, err := c.CreateVideo(ctx, req, "order"); err != nil || again.ID != v.ID {
 		t.Errorf("CreateVideo with the same key: %+v, %v", again, err)
 	}
 	first, err := c.Videos(ctx, client.VideoFilter{Limit: 1, OldestFirst: true})
-	if err != nil || !first.HasMore || *first.LastID != string(s.mine) {
+	if err != nil || !first.HasMore || *first.LastID != string(s.ourVideo) {
 		t.Fatalf("first page: %+v, %v", first, err)
 	}
 	if next, err := c.Videos(ctx, client.VideoFilter{After: *first.LastID, OldestFirst: true}); err != nil || len(next.Data) != 1 || next.Data[0].ID != v.ID {
@@ -41,19 +41,19 @@ func TestClientManagesVideos(t *testing.T) {
 	if _, err := c.Video(ctx, v.ID); client.ErrorCode(err) != client.CodeNotFound {
 		t.Errorf("Video after deletion: %v", err)
 	}
-	if _, err := c.WaitVideo(ctx, string(s.others)); client.ErrorCode(err) != client.CodeNotFound {
+	if _, err := c.WaitVideo(ctx, string(s.theirVideo)); client.ErrorCode(err) != client.CodeNotFound {
 		t.Errorf("WaitVideo of another tenant: %v", err)
 	}
 }
 
-func TestClientWatchesAndDownloadsAVideo(t *testing.T) {
+func TestClient_WatchesAndDownloadsAVideo(t *testing.T) {
 	s := newVideoAgent(t)
 	c := s.client(t, s.acme)
 	ctx := t.Context()
 	var stages []client.VideoStage
-	v, err := c.WatchVideo(ctx, string(s.mine), func(v client.Video) {
+	v, err := c.WatchVideo(ctx, string(s.ourVideo), func(v client.Video) {
 		stages = append(stages, v.Stage)
-		s.setState(t, s.mine, video.Succeeded, func(v *video.View) {
+		s.setState(t, s.ourVideo, video.Succeeded, func(v *video.View) {
 			v.Files.Video.SHA256 = fmt.Sprintf("%x", sha256.Sum256([]byte("a movie")))
 		})
 	})
@@ -72,7 +72,7 @@ func TestClientWatchesAndDownloadsAVideo(t *testing.T) {
 	}
 }
 
-func TestClientReadsModelsAndUsage(t *testing.T) {
+func TestClient_ReadsModelsAndUsage(t *testing.T) {
 	s := newVideoAgent(t)
 	c := s.client(t, s.acme)
 	ctx := t.Context()

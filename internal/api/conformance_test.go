@@ -19,18 +19,18 @@ func serveAllRoutes(t *testing.T) (s *Server, urlOf func(path string) string) {
 	}
 	ts := httptest.NewServer(s.Handler())
 	t.Cleanup(ts.Close)
-	return s, func(path string) string { return ts.URL + inPath.ReplaceAllString(path, "sea-k3v9qd2m") }
+	return s, func(path string) string { return ts.URL + pathParameterPattern.ReplaceAllString(path, "sea-k3v9qd2m") }
 }
 
 func TestRouter_RefusesMalformedQuery(t *testing.T) {
 	s, urlOf := serveAllRoutes(t)
-	for _, rt := range s.table {
+	for _, rt := range s.routeTable {
 		if rt.Params == "" {
 			continue
 		}
 		for _, query := range []string{"?label=share=50%", "?tenant=a;tier=b"} {
 			if response, text := call(t, rt.Method, urlOf(rt.Path)+query, "", ""); response.StatusCode != http.StatusBadRequest || !strings.Contains(text, "query string") {
-				t.Errorf("%s%s: %s %s", rt.ID, query, response.Status, text)
+				t.Errorf("%s%s: %s %s, want 400 for the query string", rt.ID, query, response.Status, text)
 			}
 		}
 	}
@@ -40,7 +40,7 @@ func TestRouter_UncommonMethodsGet405(t *testing.T) {
 	_, urlOf := serveAllRoutes(t)
 	for _, method := range []string{"TRACE", "QUERY"} {
 		if response, _ := call(t, method, urlOf("/v1/shares"), "", ""); response.StatusCode != http.StatusMethodNotAllowed {
-			t.Errorf("%s: %s", method, response.Status)
+			t.Errorf("%s: %s, want 405", method, response.Status)
 		}
 	}
 }
@@ -50,12 +50,12 @@ func TestJSONBody_IsOneValue(t *testing.T) {
 	for path, body := range map[string]string{"/v1/gangs/cancel": `{"ids": ["sea-k3v9qd2m"]}`, "/v1/videos": `{"prompt": "a boat"}`} {
 		for _, extra := range []string{"\n" + body, `, "seconds": 8}`, "}"} {
 			if response, text := call(t, "POST", urlOf(path), "application/json", body+extra); response.StatusCode != http.StatusBadRequest {
-				t.Errorf("%s: %s %s", body+extra, response.Status, text)
+				t.Errorf("%s: %s %s, want 400", body+extra, response.Status, text)
 			}
 		}
 	}
 	if err := rest.ReadJSON(httptest.NewRequest("POST", "/", strings.NewReader("{} \r\n")), &struct{}{}, "{}"); err != nil {
-		t.Errorf("trailing white space: %v", err)
+		t.Errorf("ReadJSON with trailing white space = %v, want nil", err)
 	}
 }
 
@@ -84,7 +84,7 @@ func TestDocument_ForbidsWhatHandlersRefuse(t *testing.T) {
 			}
 			err := doc.Paths.Value(path).Post.RequestBody.Value.Content["application/json"].Schema.Value.VisitJSON(value)
 			if response, _ := call(t, "POST", urlOf(path), "application/json", body); response.StatusCode != http.StatusBadRequest || err == nil {
-				t.Errorf("%s: the handler answers %s, and the document says %v", body, response.Status, err)
+				t.Errorf("%s: handler status = %s, schema error = %v; want both to refuse it", body, response.Status, err)
 			}
 		}
 	}
@@ -95,7 +95,7 @@ func TestDocument_ForbidsWhatHandlersRefuse(t *testing.T) {
 	}
 }
 
-func TestWindow_NamesTheMissingStart(t *testing.T) {
+func TestPlanWindow_ErrorNamesMissingStartTime(t *testing.T) {
 	_, urlOf := serveAllRoutes(t)
 	if _, text := call(t, "PUT", urlOf("/v1/maintenance/night"), "application/json", `{"until_ms": 2}`); !strings.Contains(text, `"param":"from_ms"`) {
 		t.Error(text)

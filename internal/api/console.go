@@ -17,7 +17,8 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// ConsoleSummary is what every page of the console shows. A tenant gets no windows, quarantines or conditions.
+// ConsoleSummary holds the data that every page of the console shows. For a tenant, it omits maintenance windows,
+// quarantines and conditions.
 type ConsoleSummary struct {
 	Role           string                    `json:"role" jsonschema:"The caller's role"`
 	Tenant         string                    `json:"tenant,omitempty" jsonschema:"The caller's tenant"`
@@ -63,7 +64,7 @@ type ConsoleGang struct {
 	Utilization *client.Utilization `json:"utilization,omitempty" jsonschema:"The mean of a gang that has ended"`
 }
 
-// consoleHandler answers from a snapshot. The tenant is empty for a caller who may see everything.
+// consoleHandler serves a request from a snapshot. tenant is empty for a caller that may see all tenants.
 type consoleHandler func(w http.ResponseWriter, r *http.Request, snapshot *console.Snapshot, tenant string) error
 
 func (s *Server) consoleRoutes() []rest.Route {
@@ -81,30 +82,30 @@ func (s *Server) consoleRoutes() []rest.Route {
 		}
 	}
 	return []rest.Route{
-		{Method: "GET", Path: "/v1/console/identity", Serve: consoleIdentity, Access: rest.ReadersOfAnyScope, Mode: rest.Local, ID: "getConsoleIdentity",
+		{Method: "GET", Path: "/v1/console/identity", Serve: getConsoleIdentity, Access: rest.ReadersOfAnyScope, Mode: rest.Local, ID: "getConsoleIdentity",
 			Summary:   "Get the caller's token, whose ID is empty without authentication (unstable)",
 			Responses: rest.Responses{200: client.Token{}}},
-		{Method: "GET", Path: "/v1/console/summary", Serve: cached(s.consoleSummary), Access: rest.Readers, ID: "getConsoleSummary",
+		{Method: "GET", Path: "/v1/console/summary", Serve: cached(s.getConsoleSummary), Access: rest.Readers, ID: "getConsoleSummary",
 			Summary:   "Get cached totals for the console (unstable)",
 			Responses: rest.Responses{200: ConsoleSummary{}}},
-		{Method: "GET", Path: "/v1/console/map", Serve: cached(consoleMap), Access: rest.Readers, ID: "getConsoleMap",
+		{Method: "GET", Path: "/v1/console/map", Serve: cached(getConsoleMap), Access: rest.Readers, ID: "getConsoleMap",
 			Summary:   "Get the cached GPU map for the console (unstable)",
 			Responses: rest.Responses{200: console.GPUMap{}}},
-		{Method: "GET", Path: "/v1/console/gangs", Serve: cached(consoleGangs), Access: rest.Readers, ID: "listConsoleGangs",
+		{Method: "GET", Path: "/v1/console/gangs", Serve: cached(listConsoleGangs), Access: rest.Readers, ID: "listConsoleGangs",
 			Summary:   "List cached gangs for the console (unstable)",
 			Responses: rest.Responses{200: ConsoleGangs{}}, Params: "phase tenant tier code search page", Errors: []int{400}},
-		{Method: "GET", Path: "/v1/console/nodes/{name}", Serve: cached(consoleNode), Access: rest.Viewers, ID: "getConsoleNode",
+		{Method: "GET", Path: "/v1/console/nodes/{name}", Serve: cached(getConsoleNode), Access: rest.Viewers, ID: "getConsoleNode",
 			Summary:   "Get a cached node for the console (unstable)",
 			Responses: rest.Responses{200: client.NodeStatus{}}, Errors: []int{404}},
 	}
 }
 
-func consoleIdentity(w http.ResponseWriter, r *http.Request) error {
+func getConsoleIdentity(w http.ResponseWriter, r *http.Request) error {
 	rest.WriteJSON(w, http.StatusOK, tokenView(rest.InfoOf(r).Caller))
 	return nil
 }
 
-func (s *Server) consoleSummary(w http.ResponseWriter, r *http.Request, snapshot *console.Snapshot, tenant string) error {
+func (s *Server) getConsoleSummary(w http.ResponseWriter, r *http.Request, snapshot *console.Snapshot, tenant string) error {
 	out := ConsoleSummary{
 		Role: string(rest.InfoOf(r).Caller.Role), Tenant: tenant, Now: time.Now().UnixMilli(), LifetimeMillis: snapshot.Lifetime().Milliseconds(),
 		Videos: s.videos != nil && rest.InfoOf(r).Caller.Scope.Allows(auth.ScopeVideos), Levels: s.levels, Gangs: snapshot.Counts(tenant), Shares: sharesView(snapshot.Shares),
@@ -118,9 +119,9 @@ func (s *Server) consoleSummary(w http.ResponseWriter, r *http.Request, snapshot
 	if tenant != "" {
 		out.Shares = sharesView(tenantShares(snapshot.Shares, tenant))
 	} else {
-		out.Windows = viewAll(snapshot.Windows, windowView)
-		out.Quarantines = viewAll(snapshot.Quarantines, quarantineView)
-		out.Conditions = viewAll(conditions, func(c ganginfo.Condition) client.Finding {
+		out.Windows = convertAll(snapshot.Windows, windowView)
+		out.Quarantines = convertAll(snapshot.Quarantines, quarantineView)
+		out.Conditions = convertAll(conditions, func(c ganginfo.Condition) client.Finding {
 			return client.Finding{Where: c.Where, Problem: c.Problem, Advice: c.Remedy}
 		})
 	}
@@ -128,7 +129,7 @@ func (s *Server) consoleSummary(w http.ResponseWriter, r *http.Request, snapshot
 	return nil
 }
 
-func consoleMap(w http.ResponseWriter, r *http.Request, snapshot *console.Snapshot, tenant string) error {
+func getConsoleMap(w http.ResponseWriter, r *http.Request, snapshot *console.Snapshot, tenant string) error {
 	document, err := snapshot.Map(tenant)
 	if err != nil {
 		return fmt.Errorf("encode the GPU map: %w", err)
@@ -146,13 +147,13 @@ func consoleMap(w http.ResponseWriter, r *http.Request, snapshot *console.Snapsh
 	return nil
 }
 
-func consoleGangs(w http.ResponseWriter, r *http.Request, snapshot *console.Snapshot, tenant string) error {
-	filter, err := consoleFilter(r.URL.Query())
+func listConsoleGangs(w http.ResponseWriter, r *http.Request, snapshot *console.Snapshot, tenant string) error {
+	filter, err := parseConsoleFilter(r.URL.Query())
 	if err != nil {
 		return err
 	}
 	gangs, page, total := snapshot.Gangs(tenant, filter)
-	rows := viewAll(gangs, func(g *ganginfo.Summary) ConsoleGang {
+	rows := convertAll(gangs, func(g *ganginfo.Summary) ConsoleGang {
 		return ConsoleGang{
 			ID: string(g.ID), State: string(g.State), Tenant: g.Tenant, Tier: g.Tier, Model: g.Model, GPUs: g.GPUs, Held: g.Held,
 			Since: g.Since, Position: g.Position, Code: string(g.Code), Starts: g.Starts, Step: g.Step, Steps: g.Steps,
@@ -166,7 +167,7 @@ func consoleGangs(w http.ResponseWriter, r *http.Request, snapshot *console.Snap
 
 var consolePhases = map[string]console.Phase{"": console.AnyPhase, "placed": console.Placed, "pending": console.Pending, "finished": console.Finished}
 
-func consoleFilter(q url.Values) (console.Filter, error) {
+func parseConsoleFilter(q url.Values) (console.Filter, error) {
 	phase, known := consolePhases[q.Get("phase")]
 	if !known {
 		return console.Filter{}, rest.Invalid("phase", "phase must be one of placed, pending, finished")
@@ -180,7 +181,7 @@ func consoleFilter(q url.Values) (console.Filter, error) {
 	}, nil
 }
 
-func consoleNode(w http.ResponseWriter, r *http.Request, snapshot *console.Snapshot, _ string) error {
+func getConsoleNode(w http.ResponseWriter, r *http.Request, snapshot *console.Snapshot, _ string) error {
 	node, found := snapshot.Node(r.PathValue("name"))
 	if !found {
 		return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNotFound, Param: "name", Message: fmt.Sprintf("node %q not found", r.PathValue("name"))}

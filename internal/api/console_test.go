@@ -19,7 +19,7 @@ func (s *fakeScheduler) Overview(context.Context) (out ganginfo.Overview, err er
 }
 
 func (s *fakeScheduler) Conditions(context.Context) ([]ganginfo.Condition, error) {
-	return []ganginfo.Condition{{Where: "gangd", Problem: "gang " + string(theirs) + " cannot start"}}, s.fail
+	return []ganginfo.Condition{{Where: "gangd", Problem: "gang " + string(theirGang) + " cannot start"}}, s.fail
 }
 
 func (s *fakeScheduler) StartQuarantine(_ context.Context, uuid, why string) error {
@@ -36,23 +36,23 @@ func TestConsoleIdentity_DescribesTheCallerWithoutItsSecret(t *testing.T) {
 	}
 }
 
-func TestConsoleShowsATenantOnlyItsOwnWork(t *testing.T) {
+func TestConsole_ShowsATenantOnlyItsOwnWork(t *testing.T) {
 	a := newSecuredAgent(t)
-	a.quarantined = []ganginfo.QuarantineStatus{{Quarantine: gang.Quarantine{UUID: "GPU-1", Gang: theirs}}}
+	a.quarantined = []ganginfo.QuarantineStatus{{Quarantine: gang.Quarantine{UUID: "GPU-1", Gang: theirGang}}}
 	for path, want := range map[string]string{
-		"summary": `"pending":1,`, "gangs": string(ours), "gangs?tenant=other": `"total":0`, "gangs?search=theirs": `"total":0`,
+		"summary": `"pending":1,`, "gangs": string(ourGang), "gangs?tenant=other": `"total":0`, "gangs?search=theirs": `"total":0`,
 	} {
 		status, body := a.call(t, a.acme, "GET", "/v1/console/"+path, "")
-		if status != 200 || !strings.Contains(body, want) || strings.Contains(body, string(theirs)) || strings.Contains(body, `"name":"a"`) {
-			t.Errorf("%s for a tenant: %d %s", path, status, body)
+		if status != 200 || !strings.Contains(body, want) || strings.Contains(body, string(theirGang)) || strings.Contains(body, `"name":"a"`) {
+			t.Errorf("%s for a tenant: %d %s, want only the tenant's own work", path, status, body)
 		}
-		if _, body := a.call(t, a.operator, "GET", "/v1/console/"+path, ""); !strings.Contains(body, string(theirs)) {
-			t.Errorf("%s for an operator: %s", path, body)
+		if _, body := a.call(t, a.operator, "GET", "/v1/console/"+path, ""); !strings.Contains(body, string(theirGang)) {
+			t.Errorf("%s for an operator: %s, want it to include the other tenant's gang", path, body)
 		}
 	}
 }
 
-func TestConsoleStatusCodes(t *testing.T) {
+func TestConsole_ValidatesParameters(t *testing.T) {
 	a := newSecuredAgent(t)
 	for path, want := range map[string]int{"map": 200, "gangs?page=9": 200, "gangs?page=0": 400, "gangs?phase=soon": 400, "nodes/none": 404} {
 		if status, body := a.call(t, a.operator, "GET", "/v1/console/"+path, ""); status != want {
@@ -61,9 +61,9 @@ func TestConsoleStatusCodes(t *testing.T) {
 	}
 }
 
-func TestOperatorQuarantinesAGPU(t *testing.T) {
+func TestQuarantine_OperatorCanStartOne(t *testing.T) {
 	a := newSecuredAgent(t)
 	if status, body := a.call(t, a.operator, "PUT", "/v1/quarantine/GPU-1", `{"why": "fan noise"}`); status != 200 || !strings.Contains(body, `"why":"fan noise"`) {
-		t.Errorf("%d %s", status, body)
+		t.Errorf("response = %d %s, want 200 with the quarantine", status, body)
 	}
 }

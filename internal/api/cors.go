@@ -30,7 +30,7 @@ func (s *Server) withCORS(next http.HandlerFunc) http.HandlerFunc {
 		MaxAge:          corsMaxAge,
 	})
 	return func(w http.ResponseWriter, r *http.Request) {
-		// A forwarding agent has set the headers, and browsers reject duplicates.
+		// On a forwarded request, the forwarding agent has already set the CORS headers. Browsers reject duplicates.
 		if len(s.videos.Origins()) == 0 || r.Header.Get(forwardedHeader) != "" {
 			next(w, r)
 			return
@@ -39,7 +39,8 @@ func (s *Server) withCORS(next http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// allowsOrigin ignores the wildcard without authentication, where the origin is the only protection.
+// allowsOrigin reports whether a web origin may use the video routes. It ignores the wildcard if authentication is
+// disabled, because the origin check is then the only protection.
 func (s *Server) allowsOrigin(origin string) bool {
 	origins := s.videos.Origins()
 	return slices.Contains(origins, origin) || s.gate != nil && slices.Contains(origins, video.AnyOrigin)

@@ -20,11 +20,12 @@ const (
 	allowOrigin = "Access-Control-Allow-Origin"
 )
 
-// serveVideos starts an agent and returns its URL. It follows leader unless that is empty, and gate may be nil.
-func serveVideos(t *testing.T, service *videos, gate Gate, leader string) string {
+// serveVideos starts an agent and returns its URL. If leader is not empty, the agent is a follower that forwards to
+// it. gate may be nil.
+func serveVideos(t *testing.T, service *fakeVideos, gate Gate, leader string) string {
 	t.Helper()
 	server, err := New(Options{
-		Scheduler: &fakeScheduler{follow: leader != "", leader: leader}, Videos: service, Webhooks: service, Gate: gate,
+		Scheduler: &fakeScheduler{isFollower: leader != "", leader: leader}, Videos: service, Webhooks: service, Gate: gate,
 		Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger(),
 	})
 	if err != nil {
@@ -45,15 +46,15 @@ func preflight(t *testing.T, origin, method, url string) *http.Response {
 func TestCORS_CoversOnlyVideoRoutes(t *testing.T) {
 	s := newVideoAgent(t)
 	if got := preflight(t, appOrigin, "POST", s.url+"/v1/videos"); got.StatusCode != 405 || got.Header.Get(allowOrigin) != "" {
-		t.Errorf("by default: %s %v", got.Status, got.Header)
+		t.Errorf("preflight without configured origins = %s %v, want 405 without CORS headers", got.Status, got.Header)
 	}
 	s.configure(video.Serving{Origins: []string{appOrigin}})
-	for _, rt := range s.server.table {
+	for _, rt := range s.server.routeTable {
 		want := strings.HasPrefix(rt.Path, "/v1/videos") || strings.HasPrefix(rt.Path, "/v1/models") || rt.Path == "/v1/usage"
 		url := s.url + strings.NewReplacer("{", "", "}", "").Replace(rt.Path)
 		got := preflight(t, appOrigin, rt.Method, url)
 		if allowed := got.Header.Get(allowOrigin) == appOrigin; allowed != want || allowed && (got.StatusCode != 204 || !strings.Contains(got.Header.Get("Access-Control-Allow-Headers"), "x-stainless-lang")) {
-			t.Errorf("%s %s: %s %v", rt.Method, rt.Path, got.Status, got.Header)
+			t.Errorf("preflight for %s %s = %s %v, want it allowed exactly on video routes", rt.Method, rt.Path, got.Status, got.Header)
 		}
 		if got := preflight(t, otherOrigin, rt.Method, url); got.Header.Get(allowOrigin) != "" {
 			t.Errorf("%s %s is open to an unlisted origin", rt.Method, rt.Path)
@@ -61,40 +62,40 @@ func TestCORS_CoversOnlyVideoRoutes(t *testing.T) {
 	}
 	s.configure(video.Serving{Origins: []string{video.AnyOrigin}})
 	if got := preflight(t, otherOrigin, "POST", s.url+"/v1/videos"); got.Header.Get(allowOrigin) != otherOrigin || got.Header.Get("Access-Control-Allow-Credentials") != "" {
-		t.Errorf("with the wildcard: %v", got.Header)
+		t.Errorf("headers with the wildcard = %v, want the origin allowed without credentials", got.Header)
 	}
 }
 
 func TestCORS_EveryResponseHasTheHeadersOnce(t *testing.T) {
 	s := newVideoAgent(t)
 	s.configure(video.Serving{Origins: []string{appOrigin}})
-	s.setState(t, s.mine, video.Succeeded, nil)
-	for agent, url := range map[string]string{"leader": s.url, "follower": serveVideos(t, s.videos, s.gate, s.url)} {
+	s.setState(t, s.ourVideo, video.Succeeded, nil)
+	for agent, url := range map[string]string{"leader": s.url, "follower": serveVideos(t, s.fakeVideos, s.gate, s.url)} {
 		for _, c := range []struct {
 			method, path, body, token string
 			fail                      error
 			want                      int
 		}{
 			{"POST", "/v1/videos", `{"prompt": "a boat"}`, s.acme, nil, 200},
-			{"GET", "/v1/videos/" + string(s.mine) + "/content", "", s.acme, nil, 200},
-			{"GET", "/v1/videos/" + string(s.mine) + "/events", "", s.acme, nil, 200},
+			{"GET", "/v1/videos/" + string(s.ourVideo) + "/content", "", s.acme, nil, 200},
+			{"GET", "/v1/videos/" + string(s.ourVideo) + "/events", "", s.acme, nil, 200},
 			{"GET", "/v1/models", "", "unknown", nil, 401},
 			{"POST", "/v1/videos", `{"prompt": "a boat"}`, s.acme, gang.ErrOverloaded, 429},
 			{"POST", "/v1/videos", `{"prompt": "a boat"}`, s.acme, gang.ErrNotLeading, 503},
 		} {
-			s.videos.fail = c.fail
+			s.fakeVideos.fail = c.fail
 			got, _ := call(t, c.method, url+c.path, "application/json", c.body, "Origin", appOrigin, "Authorization", "Bearer "+c.token)
 			exposed := got.Header.Values("Access-Control-Expose-Headers")
 			if got.StatusCode != c.want || !slices.Equal(got.Header.Values(allowOrigin), []string{appOrigin}) || !slices.Equal(got.Header.Values("Vary"), []string{"Origin"}) ||
 				len(exposed) != 1 || !strings.Contains(exposed[0], "Retry-After") {
-				t.Errorf("%s, %s %s: %s %v", agent, c.method, c.path, got.Status, got.Header)
+				t.Errorf("%s, %s %s: %s %v, want each CORS header once", agent, c.method, c.path, got.Status, got.Header)
 			}
 		}
 	}
 }
 
 func TestCORS_WithoutAuthentication(t *testing.T) {
-	service := newVideos()
+	service := newFakeVideos()
 	service.configure(video.Serving{Origins: []string{appOrigin, video.AnyOrigin}})
 	leader := serveVideos(t, service, nil, "")
 	for _, url := range []string{leader, serveVideos(t, service, nil, leader)} {

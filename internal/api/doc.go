@@ -5,7 +5,7 @@
 // docs/reference/api.md is generated from that document. The request and response types are in gangd/client. Package
 // videoapi has the routes of videos, video models and webhooks.
 //
-// Handlers reach gangs through Server.queue, which hides other tenants' gangs from a tenant, and tenants' content
+// Handlers reach gangs through Server.queueFor, which hides other tenants' gangs from a tenant, and tenants' content
 // from a viewer.
 //
 // A follower forwards most requests to the leader, and a request is forwarded at most once. Errors are JSON in the

@@ -8,9 +8,9 @@ import (
 	"github.com/gangd/gangd/internal/api/rest"
 )
 
-// maxDoctors limits concurrent runs. Each reads every record in Consul and every node in Nomad, over
-// the connections that scheduling needs.
-const maxDoctors = 4
+// maxDoctorRuns limits concurrent runs of the doctor. Each run reads every record in Consul and every node in Nomad,
+// over the same connections that scheduling needs.
+const maxDoctorRuns = 4
 
 // Doctor diagnoses the cluster. With fix, it also makes the repairs that are safe.
 type Doctor func(ctx context.Context, fix bool) (client.Report, error)
@@ -32,7 +32,7 @@ func (s *Server) serveLeaderIfKnown(rt rest.Route) http.HandlerFunc {
 		defer cancel()
 		r = r.WithContext(ctx)
 		if address, _ := s.scheduler.Leader(); address != "" {
-			s.onLeader(w, r, rt.Serve)
+			s.serveOnLeader(w, r, rt.Serve)
 		} else if err := rt.Serve(w, r); err != nil {
 			s.fail(w, r, err)
 		}

@@ -26,6 +26,6 @@ func TestDoctor_ConcurrencyLimit(t *testing.T) {
 	}).URL
 	call(t, "GET", url+"/v1/doctor", "", "")
 	if started.Load() != 4 || refused.Load() != 1 {
-		t.Errorf("%d runs started and %d were told to retry; want 4 and 1", started.Load(), refused.Load())
+		t.Errorf("%d runs started and %d got 429; want 4 and 1", started.Load(), refused.Load())
 	}
 }

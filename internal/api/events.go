@@ -12,17 +12,17 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// events streams a gang's status until the gang has ended. A client must reconnect if the stream ends without a done
-// event. It misses nothing, because every stream starts with the current status. Event IDs continue from
-// Last-Event-ID.
-func (s *Server) events(w http.ResponseWriter, r *http.Request) error {
+// streamGangEvents streams a gang's status until the gang has ended. A client must reconnect if the stream ends
+// without a done event. It misses nothing, because every stream starts with the current status. Event IDs continue
+// from Last-Event-ID.
+func (s *Server) streamGangEvents(w http.ResponseWriter, r *http.Request) error {
 	id, err := gangID(r)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	changes, err := s.queue(r).Watch(ctx, id)
+	changes, err := s.queueFor(r).Watch(ctx, id)
 	if err != nil {
 		return err
 	}
@@ -38,7 +38,10 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) error {
 	for {
 		select {
 		case g, ok := <-changes:
-			if !ok || out.status(g) != nil || g.State.Terminal() {
+			if !ok {
+				return nil
+			}
+			if err := out.sendStatus(g); err != nil || g.State.Terminal() {
 				return nil
 			}
 		case <-ping.C:
@@ -59,14 +62,14 @@ type gangEvents struct {
 	last *ganginfo.Status
 }
 
-// status sends a status event, or a smaller progress event if nothing else has changed.
-func (e *gangEvents) status(g ganginfo.Status) error {
+// sendStatus sends a status event, or a smaller progress event if only the progress has changed.
+func (e *gangEvents) sendStatus(g ganginfo.Status) error {
 	kind := client.EventStatus
 	data := any(GangView(g))
 	switch {
 	case g.State.Terminal():
 		kind = client.EventDone
-	case g.Progress != nil && e.last != nil && sameButProgress(*e.last, g):
+	case g.Progress != nil && e.last != nil && equalExceptProgress(*e.last, g):
 		kind = client.EventProgress
 		data = g.Progress
 	}
@@ -74,15 +77,15 @@ func (e *gangEvents) status(g ganginfo.Status) error {
 	return e.Event(kind, data)
 }
 
-// sameButProgress also ignores GPU samples, which would turn most progress events of a wide gang
-// into full statuses.
-func sameButProgress(a, b ganginfo.Status) bool {
+// equalExceptProgress reports whether two statuses differ only in progress and GPU telemetry. If telemetry counted,
+// most progress events of a large gang would become full status events.
+func equalExceptProgress(a, b ganginfo.Status) bool {
 	for _, s := range []*ganginfo.Status{&a, &b} {
 		s.Progress = nil
 		s.Telemetry = nil
 		s.Utilization = gang.Utilization{}
 		s.IdleMillis = 0
-		s.Lanes = viewAll(s.Lanes, func(m client.MemberStatus) client.MemberStatus {
+		s.Lanes = convertAll(s.Lanes, func(m client.MemberStatus) client.MemberStatus {
 			m.Telemetry = nil
 			return m
 		})

@@ -9,7 +9,7 @@ import (
 
 const exampleID = "video_3o0im9bc6v1k2f8q0a5r7t4s9e"
 
-// examples are the example bodies of the OpenAPI document, by type.
+// examples holds the example bodies of the OpenAPI document, keyed by Go type.
 var examples = map[reflect.Type]any{}
 
 func init() {

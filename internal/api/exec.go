@@ -22,17 +22,18 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// Execs reaches the lanes of running gangs.
+// Execs opens sessions to the lanes of running gangs.
 type Execs interface {
-	// Open returns a session that lasts until ctx ends, which kills its command. Its error is a
-	// *gang.RefusedError if the lane does not allow it, or wraps gang.ErrNotNow. Unless port is 0,
-	// the session carries a tunnel to that port, and has no command.
+	// Open returns a session that lasts until ctx ends. The end of ctx kills the session's command. If port is not 0,
+	// the session carries a tunnel to that port instead of a command.
+	//
+	// The error is a *gang.RefusedError if the lane does not allow the session. Otherwise, it wraps gang.ErrNotNow.
 	Open(ctx context.Context, id gang.ID, attempt int, member client.MemberStatus, port uint16) (ExecSession, error)
 }
 
 // ExecSession is a connection to a lane. Send and Recv may run concurrently, and block for a slow peer.
 type ExecSession interface {
-	// Start uses the request's command and terminal. It precedes the other methods.
+	// Start runs the request's command, with its terminal settings. It must be called before the other methods.
 	Start(client.ExecRequest) error
 	Send(client.ExecInput) error
 	Recv() (client.ExecOutput, error)
@@ -40,27 +41,28 @@ type ExecSession interface {
 
 var (
 	execParameters = []string{"command", "member", "tty", "term", "rows", "columns"}
-	termRule       = regexp.MustCompile(`^[\w.+-]{0,64}$`)
+	termPattern    = regexp.MustCompile(`^[\w.+-]{0,64}$`)
 )
 
-// sessionKind holds what differs between exec and forward.
+// sessionKind holds the parts in which exec sessions and port-forwarding sessions differ.
 type sessionKind struct {
 	parse  func(rawQuery string) (sessionRequest, error)
 	limits *execLimits
 }
 
-// sessionRequest has a command or a port.
+// sessionRequest is a parsed request for a session. It has either a command or a port.
 type sessionRequest struct {
 	client.ExecRequest
 	port uint16
 }
 
 func (s *Server) exec(w http.ResponseWriter, r *http.Request) error {
-	return s.serveSession(w, r, sessionKind{parse: execRequest, limits: s.execLimits})
+	return s.serveSession(w, r, sessionKind{parse: parseExecRequest, limits: s.execLimits})
 }
 
-// serveSession starts the session only after the upgrade to WebSocket and the audit entry, so that a refusal is
-// an ordinary response, and nothing runs unrecorded.
+// serveSession serves an exec or port-forwarding session. It validates the request before the upgrade to WebSocket,
+// so that a refusal is an ordinary HTTP response. It writes the audit entry before it starts the command, so that no
+// command runs unrecorded.
 func (s *Server) serveSession(w http.ResponseWriter, r *http.Request, kind sessionKind) error {
 	entry := &audit.Exec{Event: audit.ExecDenied}
 	rest.InfoOf(r).Exec = entry
@@ -69,7 +71,7 @@ func (s *Server) serveSession(w http.ResponseWriter, r *http.Request, kind sessi
 		return denyExec(entry, err)
 	}
 	member := g.Lanes[req.Member]
-	limiter, release, err := kind.limits.take(g.Tenant, gang.LaneID(member.Lane))
+	limiter, release, err := kind.limits.acquire(g.Tenant, gang.LaneID(member.Lane))
 	if err != nil {
 		return denyExec(entry, err)
 	}
@@ -80,10 +82,10 @@ func (s *Server) serveSession(w http.ResponseWriter, r *http.Request, kind sessi
 	if err != nil {
 		return denyExec(entry, err)
 	}
-	conn, err := websocket.Accept(w, r, &websocket.AcceptOptions{InsecureSkipVerify: true}) // see checkExec
+	conn, err := websocket.Accept(w, r, &websocket.AcceptOptions{InsecureSkipVerify: true}) // checkExec has checked the origin
 	if err != nil {
 		entry.Error = "invalid WebSocket handshake"
-		return nil // Accept has responded
+		return nil // websocket.Accept has already sent the error response
 	}
 	defer conn.CloseNow()
 	entry.Event = audit.ExecStarted
@@ -99,11 +101,11 @@ func denyExec(entry *audit.Exec, err error) error {
 	return err
 }
 
-// checkExec validates a request, and records in entry what it asks for.
+// checkExec validates a request, and records the requested gang, member, command and port in the audit entry.
 func (s *Server) checkExec(r *http.Request, kind sessionKind, entry *audit.Exec) (g ganginfo.Status, req sessionRequest, err error) {
 	name := kind.limits.name
-	req, malformed := kind.parse(r.URL.RawQuery)
-	if malformed == nil {
+	req, parseErr := kind.parse(r.URL.RawQuery)
+	if parseErr == nil {
 		entry.Member = req.Member
 		entry.Port = req.port
 		for _, arg := range req.Command {
@@ -117,14 +119,15 @@ func (s *Server) checkExec(r *http.Request, kind sessionKind, entry *audit.Exec)
 	entry.Gang = string(id)
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
-	g, err = s.queue(r).Gang(ctx, id)
+	g, err = s.queueFor(r).Gang(ctx, id)
 	if err != nil {
 		return g, req, err
 	}
 	switch {
-	case malformed != nil:
-		err = malformed
-	// Browsers let any page open a WebSocket, and always name its origin. They cannot add a token.
+	case parseErr != nil:
+		err = parseErr
+	// Browsers let any page open a WebSocket, and always send its Origin. They cannot add a token, so this check is
+	// needed only without authentication.
 	case s.gate == nil && r.Header.Get("Origin") != "":
 		err = &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden, Message: name + " accepts no Origin header while authentication is disabled: omit it, or enable authentication"}
 	case !strings.EqualFold(r.Header.Get("Upgrade"), "websocket"):
@@ -143,8 +146,8 @@ func notRunning(format string, args ...any) *rest.Problem {
 	return &rest.Problem{Status: http.StatusConflict, Code: client.CodeNotRunning, Message: fmt.Sprintf(format, args...)}
 }
 
-// sessionQuery parses a query that may have only the known parameters.
-func sessionQuery(rawQuery string, known []string) (url.Values, error) {
+// parseSessionQuery parses a query that may have only the known parameters.
+func parseSessionQuery(rawQuery string, known []string) (url.Values, error) {
 	values, err := url.ParseQuery(rawQuery) // URL.Query would drop a malformed argument
 	if err != nil {
 		return nil, rest.Invalid("", "invalid query: %v", err)
@@ -157,7 +160,7 @@ func sessionQuery(rawQuery string, known []string) (url.Values, error) {
 	return values, nil
 }
 
-// queryUint16 returns 0 for a parameter that is absent.
+// queryUint16 parses a query parameter as a uint16. It returns 0 if the parameter is absent.
 func queryUint16(values url.Values, name string) (uint16, error) {
 	n, err := strconv.ParseUint(values.Get(name), 10, 16)
 	if err != nil && values.Has(name) {
@@ -166,8 +169,8 @@ func queryUint16(values url.Values, name string) (uint16, error) {
 	return uint16(n), nil
 }
 
-func execRequest(rawQuery string) (req sessionRequest, _ error) {
-	values, err := sessionQuery(rawQuery, execParameters)
+func parseExecRequest(rawQuery string) (req sessionRequest, _ error) {
+	values, err := parseSessionQuery(rawQuery, execParameters)
 	if err != nil {
 		return req, err
 	}
@@ -182,14 +185,14 @@ func execRequest(rawQuery string) (req sessionRequest, _ error) {
 		Member: int(numbers["member"]), Command: values["command"], TTY: values.Get("tty") == "true", Term: values.Get("term"),
 		Size: client.TerminalSize{Rows: numbers["rows"], Columns: numbers["columns"]},
 	}
-	switch all := strings.Join(req.Command, " "); {
-	case values.Get("command") == "" || all[0] == '-': // a launcher would take it for an option
+	switch commandLine := strings.Join(req.Command, " "); {
+	case values.Get("command") == "" || commandLine[0] == '-': // a launcher would parse it as an option
 		return req, rest.Invalid("command", "command must begin with a program's name or path; repeat the parameter for each argument")
-	case len(all) > gang.MaxOverrideBytes || strings.ContainsRune(all, 0):
+	case len(commandLine) > gang.MaxOverrideBytes || strings.ContainsRune(commandLine, 0):
 		return req, rest.Invalid("command", "command must have at most %d bytes, and no NUL; send a long script to stdin", gang.MaxOverrideBytes)
 	case values.Has("tty") && !req.TTY && values.Get("tty") != "false":
 		return req, rest.Invalid("tty", "tty must be true or false")
-	case !termRule.MatchString(req.Term):
+	case !termPattern.MatchString(req.Term):
 		return req, rest.Invalid("term", "term must be a terminal type, such as xterm-256color")
 	}
 	return req, nil

@@ -7,14 +7,14 @@ import (
 	"github.com/gangd/gangd/internal/api/rest"
 )
 
-// forwardPort serves `gangd forward`. Its session is that of exec, with a tunnel in place of the command.
-// The tunnel carries all of a browser's connections, and the agent does not look into it.
+// forwardPort serves `gangd forward`. It opens the same kind of session as exec, with a tunnel in place of the
+// command. The tunnel carries all of a browser's connections, and the agent relays it without parsing it.
 func (s *Server) forwardPort(w http.ResponseWriter, r *http.Request) error {
-	return s.serveSession(w, r, sessionKind{parse: forwardRequest, limits: s.forwardLimits})
+	return s.serveSession(w, r, sessionKind{parse: parseForwardRequest, limits: s.forwardLimits})
 }
 
-func forwardRequest(rawQuery string) (req sessionRequest, _ error) {
-	values, err := sessionQuery(rawQuery, []string{"port", "member"})
+func parseForwardRequest(rawQuery string) (req sessionRequest, _ error) {
+	values, err := parseSessionQuery(rawQuery, []string{"port", "member"})
 	if err != nil {
 		return req, err
 	}

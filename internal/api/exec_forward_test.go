@@ -38,7 +38,7 @@ func TestForward_DoesNotUseExecSlots(t *testing.T) {
 	a.gangs[0].Lanes = []client.MemberStatus{{LaneState: string(gang.LaneBusy)}}
 	open := func(route string) (status int) {
 		options := &websocket.DialOptions{HTTPHeader: http.Header{"Authorization": {"Bearer " + a.acme}}}
-		conn, response, err := websocket.Dial(t.Context(), a.url+"/v1/gangs/"+string(ours)+route, options)
+		conn, response, err := websocket.Dial(t.Context(), a.url+"/v1/gangs/"+string(ourGang)+route, options)
 		if response == nil {
 			t.Fatal(err)
 		}
@@ -49,13 +49,13 @@ func TestForward_DoesNotUseExecSlots(t *testing.T) {
 	}
 	for range maxExecsPerLane {
 		if status := open("/forward?port=6006"); status != http.StatusSwitchingProtocols {
-			t.Fatalf("below the limit: status %d", status)
+			t.Fatalf("below the limit: status %d, want 101", status)
 		}
 	}
 	if status := open("/forward?port=6006"); status != http.StatusTooManyRequests {
-		t.Errorf("above the limit: status %d", status)
+		t.Errorf("above the limit: status %d, want 429", status)
 	}
 	if status := open("/exec?command=id"); status != http.StatusSwitchingProtocols {
-		t.Errorf("exec: status %d", status)
+		t.Errorf("exec at the forwarding limit: status %d, want 101", status)
 	}
 }

@@ -9,7 +9,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Limits of exec sessions, and separately of forward sessions. An operator's session counts toward the gang's tenant.
+// The limits of exec sessions. The same limits apply separately to port-forwarding sessions. An operator's session
+// counts toward the gang's tenant.
 const (
 	maxExecs          = 512
 	maxExecsPerTenant = 32
@@ -23,7 +24,7 @@ const (
 
 // execLimits counts the open sessions of one kind.
 type execLimits struct {
-	name string // of the kind, for messages
+	name string // "exec" or "forward", for error messages
 
 	mu      sync.Mutex
 	total   int
@@ -40,8 +41,8 @@ func newExecLimits(name string) *execLimits {
 	return &execLimits{name: name, lanes: make(map[gang.LaneID]int), tenants: make(map[string]*tenantExecs)}
 }
 
-// take admits a session, and returns the limiter of its bytes.
-func (l *execLimits) take(tenant string, lane gang.LaneID) (_ *rate.Limiter, release func(), _ error) {
+// acquire admits a session, and returns the rate limiter that its tenant's sessions share.
+func (l *execLimits) acquire(tenant string, lane gang.LaneID) (_ *rate.Limiter, release func(), _ error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	t := l.tenants[tenant]

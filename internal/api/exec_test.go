@@ -41,7 +41,7 @@ func TestExec_Refusals(t *testing.T) {
 	}
 }
 
-// echoLane runs cat, and never sees the end of its input.
+// echoLane is a fake lane that echoes its input like cat, and never exits.
 type echoLane struct {
 	ctx  context.Context
 	data chan []byte
@@ -71,7 +71,7 @@ func TestExec_ThroughFollowerUntilRevoked(t *testing.T) {
 	leader := newSecuredAgentWith(t, Options{Execs: echoLane{}})
 	leader.gangs[0].State = gang.Running
 	leader.gangs[0].Lanes = []client.MemberStatus{{LaneState: string(gang.LaneBusy)}}
-	follower := serve(t, &fakeScheduler{follow: true, leader: leader.url}, nil)
+	follower := serve(t, &fakeScheduler{isFollower: true, leader: leader.url}, nil)
 	c, err := client.New(client.Config{Address: follower.URL, Token: leader.acme})
 	if err != nil {
 		t.Fatal(err)
@@ -79,7 +79,7 @@ func TestExec_ThroughFollowerUntilRevoked(t *testing.T) {
 	echoed, stdout := io.Pipe()
 	ended := make(chan error, 1)
 	go func() {
-		_, err := c.Exec(t.Context(), string(ours), client.ExecRequest{Command: []string{"cat"}, Stdin: strings.NewReader("ping"), Stdout: stdout})
+		_, err := c.Exec(t.Context(), string(ourGang), client.ExecRequest{Command: []string{"cat"}, Stdin: strings.NewReader("ping"), Stdout: stdout})
 		stdout.CloseWithError(err)
 		ended <- err
 	}()
@@ -89,11 +89,11 @@ func TestExec_ThroughFollowerUntilRevoked(t *testing.T) {
 	}
 	leader.gate.Set(nil)
 	if err := <-ended; err == nil || !strings.Contains(err.Error(), "token") {
-		t.Errorf("after the revocation: %v", err)
+		t.Errorf("Exec after the revocation = %v, want an error about the token", err)
 	}
 }
 
-// floodingLane prints without end.
+// floodingLane is a fake lane that writes output endlessly.
 type floodingLane struct{ echoLane }
 
 func (floodingLane) Recv() (client.ExecOutput, error) {
@@ -116,7 +116,7 @@ func TestExecRelay_EndsWhenTheClientStopsReading(t *testing.T) {
 	}
 	defer conn.CloseNow()
 	if last := <-ended; last.Error != errExecClientGone.Error() {
-		t.Errorf("the session ended with %q", last.Error)
+		t.Errorf("the session ended with %q, want errExecClientGone", last.Error)
 	}
 }
 
@@ -124,7 +124,7 @@ func TestExecLimits_LaneAndTenant(t *testing.T) {
 	limits := newExecLimits("exec")
 	var releases []func()
 	take := func(tenant string, lane int) bool {
-		_, release, err := limits.take(tenant, gang.LaneID(fmt.Sprint(tenant, lane)))
+		_, release, err := limits.acquire(tenant, gang.LaneID(fmt.Sprint(tenant, lane)))
 		if err == nil {
 			releases = append(releases, release)
 		}
@@ -132,7 +132,7 @@ func TestExecLimits_LaneAndTenant(t *testing.T) {
 	}
 	for i := range maxExecsPerTenant {
 		if !take("acme", i/maxExecsPerLane) || i == maxExecsPerLane-1 && take("acme", 0) {
-			t.Fatalf("wrong answer at session %d", i)
+			t.Fatalf("session %d was refused below the limits, or admitted above the lane's limit", i)
 		}
 	}
 	if take("acme", 99) || !take("globex", 0) {
@@ -142,6 +142,6 @@ func TestExecLimits_LaneAndTenant(t *testing.T) {
 		release()
 	}
 	if limits.total+len(limits.lanes)+len(limits.tenants) != 0 {
-		t.Errorf("left over: %d, %v, %v", limits.total, limits.lanes, limits.tenants)
+		t.Errorf("after all releases: total %d, lanes %v, tenants %v; want none", limits.total, limits.lanes, limits.tenants)
 	}
 }

@@ -27,11 +27,11 @@ const forwardedHeader = "X-Gangd-Forwarded"
 // dialTimeout bounds how long a connection to the leader may take.
 const dialTimeout = 2 * time.Second
 
-// leaderKey holds the leader's URL in the context of a request to forward.
+// leaderKey is the context key for the leader's URL, in a request that is being forwarded.
 type leaderKey struct{}
 
-// onLeader serves a request locally if this agent is the leader, and otherwise forwards it.
-func (s *Server) onLeader(w http.ResponseWriter, r *http.Request, serve rest.Handler) {
+// serveOnLeader serves a request locally if this agent is the leader, and otherwise forwards it.
+func (s *Server) serveOnLeader(w http.ResponseWriter, r *http.Request, serve rest.Handler) {
 	address, self := s.scheduler.Leader()
 	if self {
 		if err := serve(w, r); err != nil {
@@ -125,8 +125,8 @@ func (s *Server) newProxy() http.Handler {
 	}
 }
 
-// forwardProblem returns the response for a failed forward. A retry is safe if the leader was never reached, but not
-// if it failed to respond.
+// forwardProblem returns the response for a request that could not be forwarded. A retry is safe if the leader was
+// never reached. It is not safe if the leader was reached but did not respond.
 func forwardProblem(r *http.Request, err error) error {
 	if p := problemOf(err); p.Code != client.CodeInternal || errors.Is(err, context.Canceled) {
 		return err

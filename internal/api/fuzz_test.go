@@ -22,13 +22,13 @@ import (
 func FuzzRequests(f *testing.F) {
 	a := newVideoAgent(f)
 	a.server.doctor = func(context.Context, bool) (client.Report, error) { return client.Report{}, nil }
-	close(a.server.eventStreams.Closing) // streams end
+	close(a.server.eventStreams.Closing) // makes every stream end immediately
 	gangs := slices.Clone(a.gangs)
-	videoAgent := slices.Clone(a.all)
-	for _, rt := range a.server.table {
-		id := string(ours)
+	videos := slices.Clone(a.all)
+	for _, rt := range a.server.routeTable {
+		id := string(ourGang)
 		if strings.HasPrefix(rt.Path, "/v1/videos") {
-			id = string(a.mine)
+			id = string(a.ourVideo)
 		}
 		path := strings.NewReplacer("{id}", id, "{name}", "night", "{gpu}", "GPU-0").Replace(rt.Path)
 		body := bodyOf(rt)
@@ -38,10 +38,10 @@ func FuzzRequests(f *testing.F) {
 	}
 	f.Add(false, []byte("POST /v1/gangs HTTP/1.1\nHost: g\nContent-Type: text/plain\nTransfer-Encoding: chunked\n\n1\ng\n0\n\n"))
 	f.Add(false, []byte("GET /v1/gangs?state=queued&tenant=other&prefix=th&limit=5 HTTP/1.1\nHost: g\n\n"))
-	f.Add(false, fmt.Appendf(nil, "POST /v1/gangs/%s/reorder HTTP/1.1\nHost: g\nContent-Length: 28\n\n{\"before\": %q}", ours, theirs))
-	image := formOf(map[string]string{"prompt": "x", "metadata[a]": "b", "input_reference": pixel})
+	f.Add(false, fmt.Appendf(nil, "POST /v1/gangs/%s/reorder HTTP/1.1\nHost: g\nContent-Length: 28\n\n{\"before\": %q}", ourGang, theirGang))
+	image := formOf(map[string]string{"prompt": "x", "metadata[a]": "b", "input_reference": fakePNG})
 	f.Add(false, fmt.Appendf(nil, "POST /v1/videos HTTP/1.1\r\nHost: g\r\nContent-Type: multipart/form-data; boundary=b\r\nContent-Length: %d\r\n\r\n%s", len(image), image))
-	f.Add(false, fmt.Appendf(nil, "GET /v1/videos/%s/content?signature=0&expires=9999999999 HTTP/1.1\nHost: g\n\n", a.others))
+	f.Add(false, fmt.Appendf(nil, "GET /v1/videos/%s/content?signature=0&expires=9999999999 HTTP/1.1\nHost: g\n\n", a.theirVideo))
 	f.Fuzz(func(t *testing.T, operator bool, text []byte) {
 		r, err := http.ReadRequest(bufio.NewReader(bytes.NewReader(text)))
 		if err != nil {
@@ -51,11 +51,11 @@ func FuzzRequests(f *testing.F) {
 		close(watch)
 		a.fakeScheduler.gangs = slices.Clone(gangs)
 		a.watch = watch
-		a.moved = nil
+		a.reorders = nil
 		a.windows = nil
 		a.tokens = nil
-		a.auditLog.all = nil
-		a.all = slices.Clone(videoAgent)
+		a.auditLog.entries = nil
+		a.all = slices.Clone(videos)
 		a.endpoints = nil
 		a.deliveries = nil
 		r.Header.Set("Authorization", "Bearer "+a.acme)
@@ -66,27 +66,27 @@ func FuzzRequests(f *testing.F) {
 		a.server.Handler().ServeHTTP(w, r)
 		body := w.Body.String()
 		if w.Code >= http.StatusInternalServerError {
-			t.Errorf("answered with %d: %s", w.Code, body)
+			t.Errorf("got server error %d: %s", w.Code, body)
 		}
 		if w.Code >= http.StatusBadRequest && w.Header().Get("Content-Type") == "application/json" {
 			var output client.ErrorBody
 			if err := json.Unmarshal([]byte(body), &output); err != nil || output.Error.Message == "" || output.Error.Code == "" {
-				t.Errorf("%d does not say what is wrong: %q", w.Code, body)
+				t.Errorf("the %d response has no error code or message: %q", w.Code, body)
 			}
 		}
 		if operator {
 			return
 		}
 		for _, g := range a.fakeScheduler.gangs {
-			if g.ID == theirs && (g.State != gang.Queued || g.Held) {
-				t.Errorf("another tenant's gang is changed: %+v", g)
+			if g.ID == theirGang && (g.State != gang.Queued || g.Held) {
+				t.Errorf("the request changed another tenant's gang: %+v", g)
 			}
 		}
-		if v, err := a.Video(t.Context(), a.others); err != nil || v.Target != "" || strings.Contains(body, string(a.others)) && !bytes.Contains(text, []byte(a.others)) {
-			t.Errorf("another tenant's video: %+v, %v; the answer is %s", v, err, body)
+		if v, err := a.Video(t.Context(), a.theirVideo); err != nil || v.Target != "" || strings.Contains(body, string(a.theirVideo)) && !bytes.Contains(text, []byte(a.theirVideo)) {
+			t.Errorf("the request changed or revealed another tenant's video: %+v, %v; response %s", v, err, body)
 		}
-		if strings.Contains(body, string(theirs)) && !bytes.Contains(text, []byte("theirs")) || len(a.tokens)+len(a.windows) > 0 {
-			t.Errorf("a tenant was answered with %s; there are %d new tokens and %d windows", body, len(a.tokens), len(a.windows))
+		if strings.Contains(body, string(theirGang)) && !bytes.Contains(text, []byte("theirs")) || len(a.tokens)+len(a.windows) > 0 {
+			t.Errorf("a tenant exceeded its rights: response %s, %d new tokens, %d new windows", body, len(a.tokens), len(a.windows))
 		}
 	})
 }

@@ -17,18 +17,18 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// listParameters are the keys in parameters that GET /v1/gangs accepts.
+// listParameters names the parameters that GET /v1/gangs accepts, as keys of the parameters map.
 const listParameters = "state tenant tier template model name array prefix code submitter user owner label since_ms until_ms archived group sort cursor most"
 
-func (s *Server) list(w http.ResponseWriter, r *http.Request) error {
-	want, err := selection(r.URL.Query())
+func (s *Server) listGangs(w http.ResponseWriter, r *http.Request) error {
+	filter, err := parseSelection(r.URL.Query())
 	if err != nil {
 		return err
 	}
-	if err := readOwner(r, &want); err != nil {
+	if err := readOwner(r, &filter); err != nil {
 		return err
 	}
-	out, err := s.page(r, want, r.URL.Query().Get("archived") != "false")
+	out, err := s.listPage(r, filter, r.URL.Query().Get("archived") != "false")
 	if err != nil {
 		return err
 	}
@@ -36,41 +36,42 @@ func (s *Server) list(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-func selection(q url.Values) (ganginfo.Selection, error) {
-	want := ganginfo.Selection{
+func parseSelection(q url.Values) (ganginfo.Selection, error) {
+	filter := ganginfo.Selection{
 		Tenant: q.Get("tenant"), Tier: q.Get("tier"), Template: q.Get("template"), Model: q.Get("model"),
 		Name: q.Get("name"), Array: gang.ID(q.Get("array")), Prefix: q.Get("prefix"), Code: client.WaitCode(q.Get("code")),
 		Submitter: q.Get("submitter"), User: q.Get("user"),
 	}
 	limit := int64(DefaultListLimit)
 	err := cmp.Or(
-		onlyParameters(q, listParameters), readStates(q, &want), readLabels(q, &want), readOrder(q, &want),
+		checkKnownParameters(q, listParameters), readStates(q, &filter), readLabels(q, &filter), readOrder(q, &filter),
 		checkChoice(q, "archived", "true", "false"), checkChoice(q, "group", "arrays"),
 		readInteger(q, "limit", 1, MaxListLimit, &limit),
-		readInteger(q, "since_ms", 0, math.MaxInt64, &want.Since),
-		readInteger(q, "until_ms", 1, math.MaxInt64, &want.Until),
+		readInteger(q, "since_ms", 0, math.MaxInt64, &filter.Since),
+		readInteger(q, "until_ms", 1, math.MaxInt64, &filter.Until),
 	)
-	want.Limit = int(limit)
-	want.GroupArrays = q.Get("group") != ""
-	return want, err
+	filter.Limit = int(limit)
+	filter.GroupArrays = q.Get("group") != ""
+	return filter, err
 }
 
 // readOwner restricts a selection to the caller's gangs, if the request asks for that.
-func readOwner(r *http.Request, want *ganginfo.Selection) error {
+func readOwner(r *http.Request, filter *ganginfo.Selection) error {
 	owner := rest.OwnerOf(r)
 	switch r.URL.Query().Get("owner") {
 	case client.OwnerMe:
-		want.Owner = &owner
+		filter.Owner = &owner
 	case client.OwnerToken:
-		want.Owner = &gang.Owner{Token: owner.Token}
-		want.Tenant = cmp.Or(want.Tenant, rest.InfoOf(r).Caller.Tenant, config.DefaultTenant)
+		filter.Owner = &gang.Owner{Token: owner.Token}
+		filter.Tenant = cmp.Or(filter.Tenant, rest.InfoOf(r).Caller.Tenant, config.DefaultTenant)
 	}
 	return checkChoice(r.URL.Query(), "owner", client.OwnerMe, client.OwnerToken)
 }
 
-// onlyParameters rejects unknown names, because a misspelled filter would match everything.
-func onlyParameters(q url.Values, keys string) error {
-	known := viewAll(strings.Fields(keys), func(key string) string { return parameters[key]["name"].(string) })
+// checkKnownParameters rejects query parameters other than the given keys of the parameters map. A misspelled filter
+// would otherwise be ignored, and the list would match everything.
+func checkKnownParameters(q url.Values, keys string) error {
+	known := convertAll(strings.Fields(keys), func(key string) string { return parameters[key]["name"].(string) })
 	for _, name := range slices.Sorted(maps.Keys(q)) {
 		if !slices.Contains(known, name) {
 			return rest.Invalid(name, "unknown filter %q: use %s", name, strings.Join(known, ", "))
@@ -91,14 +92,14 @@ func checkChoice(q url.Values, name string, choices ...string) error {
 	return nil
 }
 
-func readInteger(q url.Values, name string, least, most int64, into *int64) (err error) {
+func readInteger(q url.Values, name string, minimum, maximum int64, into *int64) (err error) {
 	text := q.Get(name)
 	if text == "" {
 		return nil
 	}
 	*into, err = strconv.ParseInt(text, 10, 64)
-	if err != nil || *into < least || *into > most {
-		return rest.Invalid(name, "invalid %s %q: must be an integer between %d and %d", name, text, least, most)
+	if err != nil || *into < minimum || *into > maximum {
+		return rest.Invalid(name, "invalid %s %q: must be an integer between %d and %d", name, text, minimum, maximum)
 	}
 	return nil
 }
@@ -126,39 +127,39 @@ func stateFilterNames() []string {
 	return append(names, string(client.AnyPending), string(client.AnyActive), string(client.AnyFinished))
 }
 
-func readStates(q url.Values, want *ganginfo.Selection) error {
+func readStates(q url.Values, filter *ganginfo.Selection) error {
 	for _, name := range listValues(q, "state") {
 		if stateFilters[name] == nil {
 			return rest.Invalid("state", "invalid state %q: must be one of %s", name, strings.Join(stateFilterNames(), ", "))
 		}
-		want.States = append(want.States, stateFilters[name]...)
+		filter.States = append(filter.States, stateFilters[name]...)
 	}
-	slices.Sort(want.States)
-	want.States = slices.Compact(want.States)
+	slices.Sort(filter.States)
+	filter.States = slices.Compact(filter.States)
 	return nil
 }
 
-func readLabels(q url.Values, want *ganginfo.Selection) error {
+func readLabels(q url.Values, filter *ganginfo.Selection) error {
 	for _, text := range q["label"] {
 		key, value, ok := strings.Cut(text, "=")
-		if earlier, repeated := want.Labels[key]; !ok || repeated && earlier != value {
+		if earlier, repeated := filter.Labels[key]; !ok || repeated && earlier != value {
 			return rest.Invalid("label", "invalid label %.80q: use KEY=VALUE, once for each key", text)
 		}
-		if want.Labels == nil {
-			want.Labels = make(map[string]string)
+		if filter.Labels == nil {
+			filter.Labels = make(map[string]string)
 		}
-		want.Labels[key] = value
+		filter.Labels[key] = value
 	}
-	if err := gang.CheckLabels(want.Labels); err != nil {
+	if err := gang.CheckLabels(filter.Labels); err != nil {
 		return rest.Invalid("label", "%v", err)
 	}
 	return nil
 }
 
-func readOrder(q url.Values, want *ganginfo.Selection) error {
-	want.Order = cmp.Or(ganginfo.ListOrder(q.Get("sort")), ganginfo.ActiveFirst)
-	if !slices.Contains(ganginfo.ListOrders(), want.Order) {
-		return rest.Invalid("sort", "invalid sort %q: must be active, queue, newest or oldest", want.Order)
+func readOrder(q url.Values, filter *ganginfo.Selection) error {
+	filter.Order = cmp.Or(ganginfo.ListOrder(q.Get("sort")), ganginfo.ActiveFirst)
+	if !slices.Contains(ganginfo.ListOrders(), filter.Order) {
+		return rest.Invalid("sort", "invalid sort %q: must be active, queue, newest or oldest", filter.Order)
 	}
 	if q.Get("cursor") == "" {
 		return nil
@@ -167,10 +168,10 @@ func readOrder(q url.Values, want *ganginfo.Selection) error {
 	if err != nil {
 		return rest.Invalid("cursor", "%v", err)
 	}
-	if q.Get("sort") != "" && order != want.Order {
+	if q.Get("sort") != "" && order != filter.Order {
 		return rest.Invalid("cursor", "the cursor belongs to a list with sort %q", order)
 	}
-	want.Order = order
-	want.After = &after
+	filter.Order = order
+	filter.After = &after
 	return nil
 }

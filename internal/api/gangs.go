@@ -19,8 +19,8 @@ import (
 	"github.com/gangd/gangd/internal/timeline"
 )
 
-// DefaultListLimit is the page size of a list without ?limit=. MaxListLimit is the largest page size. It is limited
-// because the leader's loop builds the list.
+// DefaultListLimit is the page size of a list without ?limit=. MaxListLimit is the largest page size. Pages have a
+// limit because building one occupies the leader's loop.
 const (
 	DefaultListLimit = 1000
 	MaxListLimit     = 10_000
@@ -37,7 +37,7 @@ func gangID(r *http.Request) (gang.ID, error) {
 	return id, nil
 }
 
-func (s *Server) submit(w http.ResponseWriter, r *http.Request) error {
+func (s *Server) submitGangs(w http.ResponseWriter, r *http.Request) error {
 	specs, err := s.readGangs(r)
 	if err != nil {
 		return err
@@ -46,20 +46,21 @@ func (s *Server) submit(w http.ResponseWriter, r *http.Request) error {
 	return s.submitSpecs(w, r, specs)
 }
 
-// submitSpecs submits gangs for the caller. The gangs may use the caller's uploads, and those of owners.
-func (s *Server) submitSpecs(w http.ResponseWriter, r *http.Request, specs []gang.Spec, owners ...string) error {
+// submitSpecs submits gangs for the caller. The gangs may use the caller's uploads, and the uploads of the tenants in
+// uploadOwners.
+func (s *Server) submitSpecs(w http.ResponseWriter, r *http.Request, specs []gang.Spec, uploadOwners ...string) error {
 	if err := setOwner(specs, rest.InfoOf(r).Caller, rest.OwnerOf(r)); err != nil {
 		return err
 	}
-	if err := bindKey(r, specs); err != nil {
+	if err := bindIdempotencyKey(r, specs); err != nil {
 		return err
 	}
-	accepted, err := s.replay(r, specs)
+	accepted, err := s.findReplay(r, specs)
 	if err == nil && len(accepted) == 0 {
-		if err := s.bindUploads(r, specs, append(owners, rest.InfoOf(r).Caller.Tenant)); err != nil {
+		if err := s.bindUploads(r, specs, append(uploadOwners, rest.InfoOf(r).Caller.Tenant)); err != nil {
 			return err
 		}
-		accepted, err = s.queue(r).Submit(r.Context(), specs)
+		accepted, err = s.queueFor(r).Submit(r.Context(), specs)
 	}
 	if err != nil {
 		return err
@@ -80,7 +81,7 @@ func (s *Server) submitSpecs(w http.ResponseWriter, r *http.Request, specs []gan
 	phases := timeline.From(r.Context())
 	phases.End("reply")
 	w.Header().Set(timeline.Header, phases.String())
-	rest.WriteJSON(w, http.StatusCreated, client.Gangs{Gangs: viewAll(accepted, GangView), Total: len(accepted)})
+	rest.WriteJSON(w, http.StatusCreated, client.Gangs{Gangs: convertAll(accepted, GangView), Total: len(accepted)})
 	return nil
 }
 
@@ -103,12 +104,12 @@ func (s *Server) readGangs(r *http.Request) ([]gang.Spec, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read request body: %w", asBadRequest(err))
 	}
-	late := time.NewTimer(parseWaitTimeout)
-	defer late.Stop()
+	timeout := time.NewTimer(parseWaitTimeout)
+	defer timeout.Stop()
 	select {
-	case s.parsing <- struct{}{}:
-		defer func() { <-s.parsing }()
-	case <-late.C:
+	case s.parseSlots <- struct{}{}:
+		defer func() { <-s.parseSlots }()
+	case <-timeout.C:
 		return nil, fmt.Errorf("submission was not processed within %s: %w", parseWaitTimeout, gang.ErrOverloaded)
 	case <-r.Context().Done():
 		return nil, r.Context().Err()
@@ -116,8 +117,8 @@ func (s *Server) readGangs(r *http.Request) ([]gang.Spec, error) {
 	return parse("request", body)
 }
 
-func (s *Server) get(w http.ResponseWriter, r *http.Request) error {
-	g, err := s.gang(r)
+func (s *Server) getGang(w http.ResponseWriter, r *http.Request) error {
+	g, err := s.requestedGang(r)
 	if err != nil {
 		return err
 	}
@@ -125,25 +126,26 @@ func (s *Server) get(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// gang returns the gang in the request's path.
-func (s *Server) gang(r *http.Request) (ganginfo.Status, error) {
+// requestedGang returns the gang in the request's path, as the caller may see it.
+func (s *Server) requestedGang(r *http.Request) (ganginfo.Status, error) {
 	id, err := gangID(r)
 	if err != nil {
 		return ganginfo.Status{}, err
 	}
-	return s.queue(r).Gang(r.Context(), id)
+	return s.queueFor(r).Gang(r.Context(), id)
 }
 
-// cancel responds with 202 to a new cancellation, with 200 to a repeated one, and with 409 if the gang has succeeded or failed.
-func (s *Server) cancel(w http.ResponseWriter, r *http.Request) error {
-	g, err := s.gang(r)
+// cancelGang responds with 202 to a new cancellation, with 200 to a repeated one, and with 409 if the gang has
+// succeeded or failed.
+func (s *Server) cancelGang(w http.ResponseWriter, r *http.Request) error {
+	g, err := s.requestedGang(r)
 	if err != nil {
 		return err
 	}
 	status := http.StatusOK
-	if !cancelOrdered(g) && !g.State.Terminal() {
+	if !isCancelRequested(g) && !g.State.Terminal() {
 		status = http.StatusAccepted
-		g, err = s.queue(r).Cancel(r.Context(), g.ID)
+		g, err = s.queueFor(r).Cancel(r.Context(), g.ID)
 		if err != nil {
 			return err
 		}
@@ -155,11 +157,11 @@ func (s *Server) cancel(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-func cancelOrdered(g ganginfo.Status) bool {
+func isCancelRequested(g ganginfo.Status) bool {
 	return g.State == gang.Cancelled || g.State == gang.Stopping && g.Target == gang.Cancelled
 }
 
-func (s *Server) cluster(w http.ResponseWriter, r *http.Request) error {
+func (s *Server) getCluster(w http.ResponseWriter, r *http.Request) error {
 	nodes, err := s.scheduler.Nodes(r.Context(), r.URL.Query()["node"]...)
 	if err != nil {
 		return err
@@ -184,8 +186,8 @@ func (s *Server) readyz(w http.ResponseWriter, _ *http.Request) error {
 	}
 	leader, self := s.scheduler.Leader()
 	ready := client.Readiness{Status: "ready", Leading: self, Leader: leader}
-	if s.failing != nil {
-		ready.Failing = s.failing()
+	if s.failingTasks != nil {
+		ready.Failing = s.failingTasks()
 	}
 	rest.WriteJSON(w, http.StatusOK, ready)
 	return nil

@@ -9,14 +9,14 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// The views convert stored records to API types, so that a new stored field is never published by accident.
-// TestViewsMapEveryField fails until such a field is mapped, or listed as omitted.
+// The view functions convert stored records to API types, so that a new stored field is never published by accident.
+// TestViews_MapEveryField fails until such a field is mapped, or listed as omitted.
 
-// viewAll converts a slice. The result is never nil, so that it encodes as [].
-func viewAll[From, To any](in []From, view func(From) To) []To {
+// convertAll converts each element of a slice. The result is never nil, so that it encodes as [].
+func convertAll[From, To any](in []From, convert func(From) To) []To {
 	out := make([]To, len(in))
 	for i := range in {
-		out[i] = view(in[i])
+		out[i] = convert(in[i])
 	}
 	return out
 }
@@ -29,11 +29,12 @@ func nonNil[T any](list []T) []T {
 	return list
 }
 
-func viewOptional[From, To any](in *From, view func(From) To) *To {
+// convertOptional converts the value behind a pointer. It returns nil for nil.
+func convertOptional[From, To any](in *From, convert func(From) To) *To {
 	if in == nil {
 		return nil
 	}
-	return new(view(*in))
+	return new(convert(*in))
 }
 
 // GangView converts a gang's status to its API type. It does not redact.
@@ -59,7 +60,7 @@ func GangView(g ganginfo.Status) client.Gang {
 		Accepted:            g.Accepted,
 		Attempt:             g.Attempt,
 		Fence:               client.Fence{Epoch: g.Fence.Epoch, Index: g.Fence.Index},
-		Members:             viewAll(g.Members, memberView),
+		Members:             convertAll(g.Members, memberView),
 		Avoid:               g.Avoid,
 		BackoffUntil:        g.BackoffUntil,
 		Failures:            g.Failures,
@@ -73,32 +74,32 @@ func GangView(g ganginfo.Status) client.Gang {
 		Guaranteed:          g.Guaranteed,
 		Why:                 g.Why,
 		Times:               timesView(g.Times),
-		Checkpoints:         viewAll(g.Saved, savedView),
+		Checkpoints:         convertAll(g.Saved, savedView),
 		UploadingCheckpoint: localSaveView(g.Local),
 		HasCheckpointData:   g.HasCheckpointData,
 		RetainedUntil:       g.RetainedUntil,
-		FinalCheckpoint:     viewOptional(g.Final, finalCheckpointView),
+		FinalCheckpoint:     convertOptional(g.Final, finalCheckpointView),
 		CheckpointError:     g.CheckpointError,
 		CheckpointWarning:   g.CheckpointWarning,
 		PreemptionWarning:   g.PreemptionWarning,
 		OutputWarning:       g.OutputWarning,
-		Notices:             viewAll(g.Notices, noticeView),
-		Attempts:            viewAll(g.Attempts, attemptView),
-		Artifact:            viewOptional(g.Artifact, artifactView),
-		Thumbnail:           viewOptional(g.Thumbnail, artifactView),
-		Outputs:             viewAll(g.Outputs, outputView),
+		Notices:             convertAll(g.Notices, noticeView),
+		Attempts:            convertAll(g.Attempts, attemptView),
+		Artifact:            convertOptional(g.Artifact, artifactView),
+		Thumbnail:           convertOptional(g.Thumbnail, artifactView),
+		Outputs:             convertAll(g.Outputs, outputView),
 		MoreOutput:          g.MoreOutput,
 		PartialAttempts:     g.PartialAttempts(),
 		Target:              client.State(g.Target),
-		Spec:                viewOptional(g.Spec, specView),
+		Spec:                convertOptional(g.Spec, specView),
 		Code:                client.WaitCode(g.Code),
 		Reason:              g.Reason,
-		Wait:                viewOptional(g.Wait, waitView),
+		Wait:                convertOptional(g.Wait, waitView),
 		Position:            g.Position,
 		Progress:            g.Progress,
 		Lanes:               g.Lanes,
 		AvoidNames:          g.AvoidNames,
-		Array:               viewOptional(g.Array, elementView),
+		Array:               convertOptional(g.Array, elementView),
 		Blocked:             g.Blocked,
 		Unblocked:           g.Unblocked,
 		Dependencies:        g.Dependencies,
@@ -143,7 +144,7 @@ func attemptView(a gang.Attempt) client.Attempt {
 		Why: a.Why, WrongFrom: a.WrongFrom, Cause: a.Cause, For: string(a.For), Mode: a.Mode,
 		Failure: a.Failure, Party: string(a.Party), ExitCode: a.ExitCode,
 		SavedStep: a.SavedStep, SavedOf: a.SavedOf, LostGPUMillis: a.LostGPUMillis,
-		Members: viewAll(a.Members, attemptMemberView),
+		Members: convertAll(a.Members, attemptMemberView),
 	}
 }
 
@@ -158,7 +159,7 @@ func artifactView(a gang.Artifact) client.Artifact {
 func waitView(r ganginfo.WaitReason) client.WaitReason {
 	return client.WaitReason{
 		Code: client.WaitCode(r.Code), Detail: r.Detail, BlockedBy: string(r.BlockedBy),
-		Victims: viewAll(r.Victims, func(id gang.ID) string { return string(id) }),
+		Victims: convertAll(r.Victims, func(id gang.ID) string { return string(id) }),
 		Model:   r.Model, SavesMillis: r.SavesMillis, StartsInMillis: r.StartsInMillis, PreemptsInMillis: r.PreemptsInMillis,
 		Blocker: blockerView(r.Blocker),
 	}
@@ -174,10 +175,10 @@ func blockerView(b ganginfo.Blocker) client.Blocker {
 }
 
 // ExplanationView converts a gang's explanation to its API type. It does not redact.
-func ExplanationView(o ganginfo.Explanation) client.Explanation {
+func ExplanationView(e ganginfo.Explanation) client.Explanation {
 	return client.Explanation{
-		Gang: GangView(o.Status), Waiting: o.Waiting, Ahead: o.Ahead,
-		Starts: o.Starts, Ends: o.Ends, Protected: o.Protected, ModelLocation: o.ModelLocation,
+		Gang: GangView(e.Status), Waiting: e.Waiting, Ahead: e.Ahead,
+		Starts: e.Starts, Ends: e.Ends, Protected: e.Protected, ModelLocation: e.ModelLocation,
 	}
 }
 
@@ -185,7 +186,7 @@ func noticeView(n gang.Notice) client.Notice {
 	return client.Notice{Code: string(n.Code), Message: n.Message}
 }
 
-// utilizationView returns nil if nothing was measured.
+// utilizationView converts GPU utilization to its API type. It returns nil if nothing was measured.
 func utilizationView(u gang.Utilization) *client.Utilization {
 	if u == (gang.Utilization{}) {
 		return nil

@@ -23,7 +23,7 @@ const (
 
 var usagePeriods = []string{"day", "week", "month", "all"}
 
-// Reports computes answers from a copy of the leader's state.
+// Reports computes usage reports and plans from a copy of the leader's state.
 type Reports interface {
 	Usage(ctx context.Context, q ganginfo.UsageQuery) (ganginfo.UsageReport, error)
 	// Finished returns the finished gangs that are still in Consul.
@@ -32,7 +32,7 @@ type Reports interface {
 	Plan(ctx context.Context, specs []gang.Spec) (client.Plan, error)
 }
 
-// reportRoutes returns the routes of Reports. Without one, they respond with 404.
+// reportRoutes returns the routes that Reports serves. If the server has no Reports, they respond with 404.
 func (s *Server) reportRoutes() []rest.Route {
 	limited := func(limit int, serve rest.Handler) rest.Handler {
 		if s.reports == nil {
@@ -41,23 +41,23 @@ func (s *Server) reportRoutes() []rest.Route {
 		return limitConcurrency(limit, serve)
 	}
 	return []rest.Route{
-		{Method: "GET", Path: "/v1/usage/gpu", Serve: limited(maxUsageReports, s.gpuUsage), Access: rest.Readers, ID: "getGPUUsage",
+		{Method: "GET", Path: "/v1/usage/gpu", Serve: limited(maxUsageReports, s.getGPUUsage), Access: rest.Readers, ID: "getGPUUsage",
 			Summary:   "Report charged GPU time and cost",
 			Responses: rest.Responses{200: client.GPUUsage{}}, Params: usageParameters, Errors: []int{400, 422}},
-		{Method: "GET", Path: "/v1/usage/storage", Serve: limitConcurrency(maxUsageReports, s.storageUsage), Access: rest.Readers, ID: "getStorageUsage",
+		{Method: "GET", Path: "/v1/usage/storage", Serve: limitConcurrency(maxUsageReports, s.getStorageUsage), Access: rest.Readers, ID: "getStorageUsage",
 			Summary:   "Report the bytes that finished gangs keep in the blob store",
 			Responses: rest.Responses{200: client.StorageUsage{}}, Params: "tenant", Errors: []int{400}},
-		{Method: "POST", Path: "/v1/gangs/plan", Serve: limited(maxPlans, s.plan), Access: rest.Tenants, ID: "planGangs",
+		{Method: "POST", Path: "/v1/gangs/plan", Serve: limited(maxPlans, s.planGangs), Access: rest.Tenants, ID: "planGangs",
 			Summary: "Predict where and when gangs would start, without submitting them",
 			Request: client.GangRequest{}, Responses: rest.Responses{200: client.Plan{}}, Errors: []int{400, 413, 415, 422}},
-		{Method: "GET", Path: "/v1/usage/trace", Serve: limited(maxTraces, s.trace), Access: rest.Readers, Mode: rest.Stream, ID: "getTrace",
+		{Method: "GET", Path: "/v1/usage/trace", Serve: limited(maxTraces, s.exportTrace), Access: rest.Readers, Mode: rest.Stream, ID: "getTrace",
 			Summary:   "Stream finished gangs as JSON lines with id, accepted, gpus, run_ms, estimate_ms, tenant, tier and model",
 			Responses: rest.Responses{200: rest.File{jsonLines}}, Params: traceParameters, Errors: []int{400}},
 	}
 }
 
-func (s *Server) gpuUsage(w http.ResponseWriter, r *http.Request) error {
-	q, err := usageQuery(r, usageParameters)
+func (s *Server) getGPUUsage(w http.ResponseWriter, r *http.Request) error {
+	q, err := parseUsageQuery(r, usageParameters)
 	if err != nil {
 		return err
 	}
@@ -68,7 +68,7 @@ func (s *Server) gpuUsage(w http.ResponseWriter, r *http.Request) error {
 	var total ganginfo.UsageRow
 	for i := range report.Rows {
 		row := &report.Rows[i]
-		if q.OrganizationOf != "" { // it includes the gangs of other tenants
+		if q.OrganizationOf != "" { // an organization's utilization would reveal the gangs of other tenants
 			row.Utilization = gang.Utilization{}
 		}
 		total.Utilization = total.Utilization.Plus(row.Utilization)
@@ -76,7 +76,7 @@ func (s *Server) gpuUsage(w http.ResponseWriter, r *http.Request) error {
 		total.CostMicros += row.CostMicros
 	}
 	rest.WriteJSON(w, http.StatusOK, client.GPUUsage{
-		Rows: viewAll(report.Rows, usageRowView), Total: usageRowView(total),
+		Rows: convertAll(report.Rows, usageRowView), Total: usageRowView(total),
 		UnchargedGPUMillis: report.UnchargedMillis, OmittedGPUMillis: report.OmittedMillis,
 	})
 	return nil
@@ -90,7 +90,7 @@ func usageRowView(r ganginfo.UsageRow) client.GPUUsageRow {
 	}
 }
 
-func usageQuery(r *http.Request, allowed string) (ganginfo.UsageQuery, error) {
+func parseUsageQuery(r *http.Request, allowed string) (ganginfo.UsageQuery, error) {
 	values := r.URL.Query()
 	q := ganginfo.UsageQuery{
 		Organization: values.Get("organization"),
@@ -99,7 +99,7 @@ func usageQuery(r *http.Request, allowed string) (ganginfo.UsageQuery, error) {
 	if gang.ModelName(q.Filter.Model) != q.Filter.Model {
 		return q, rest.Invalid("model", "usage is not recorded by version: use the model's name")
 	}
-	err := cmp.Or(onlyParameters(values, allowed), readDates(values, &q), readGrouping(values, &q))
+	err := cmp.Or(checkKnownParameters(values, allowed), readDates(values, &q), readGrouping(values, &q))
 	if caller := rest.InfoOf(r).Caller; caller.Role == auth.Tenant {
 		err = cmp.Or(confineUsage(&q, caller.Tenant), err)
 	}

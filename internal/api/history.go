@@ -14,26 +14,26 @@ import (
 // archiveTimeout bounds how long a blob store outage delays a list.
 const archiveTimeout = 5 * time.Second
 
-// History extends lists and idempotency keys to the archive.
+// History searches the archive for gangs to list, and for idempotency keys.
 type History interface {
-	// List returns the archived gangs between want.After and until, which may be nil.
-	List(ctx context.Context, want ganginfo.Selection, until *ganginfo.Cursor) (ganginfo.ArchivePage, error)
+	// List returns the archived gangs between filter.After and until. Both may be nil.
+	List(ctx context.Context, filter ganginfo.Selection, until *ganginfo.Cursor) (ganginfo.ArchivePage, error)
 	// Replay returns the gangs of an earlier submission with the same idempotency key, if any.
 	Replay(ctx context.Context, specs []gang.Spec) ([]ganginfo.Status, error)
 }
 
-// page returns up to want.Limit rows from Consul and, if withArchive is set, from the archive.
-func (s *Server) page(r *http.Request, want ganginfo.Selection, withArchive bool) (out client.Gangs, _ error) {
-	limit := want.Limit
-	order := want.Order
-	want.Limit++ // shows whether another page follows
-	rows, total, err := s.queue(r).Gangs(r.Context(), want)
+// listPage returns up to filter.Limit rows from Consul and, if withArchive is set, from the archive.
+func (s *Server) listPage(r *http.Request, filter ganginfo.Selection, withArchive bool) (out client.Gangs, _ error) {
+	limit := filter.Limit
+	order := filter.Order
+	filter.Limit++ // the extra row shows whether another page follows
+	rows, total, err := s.queueFor(r).Gangs(r.Context(), filter)
 	if err != nil {
 		return out, err
 	}
 	var next *ganginfo.Cursor
-	if withArchive && s.history != nil && want.MatchesFinished() {
-		archived, err := s.listArchived(r, want, rows)
+	if withArchive && s.history != nil && filter.MatchesFinished() {
+		archived, err := s.listArchived(r, filter, rows)
 		if err != nil {
 			s.log.Warn("listing gangs without the archive", "id", r.Header.Get(requestIDHeader), "error", err)
 		}
@@ -42,46 +42,48 @@ func (s *Server) page(r *http.Request, want ganginfo.Selection, withArchive bool
 		total = total + added
 		next = archived.Next
 		out.Incomplete = rest.Incomplete(err != nil, archived.Indexing)
-		out.TotalIsMinimum = out.Incomplete != "" || want.After != nil || next != nil || len(rows) > limit
+		out.TotalIsMinimum = out.Incomplete != "" || filter.After != nil || next != nil || len(rows) > limit
 	}
 	if len(rows) > limit {
-		rows, next = rows[:limit], new(order.End(&rows[limit-1]))
+		next = new(order.End(&rows[limit-1]))
+		rows = rows[:limit]
 	} else if n := len(rows); next != nil && n > 0 && order.End(&rows[n-1]).Compare(*next) > 0 {
 		next = new(order.End(&rows[n-1]))
 	}
 	if next != nil {
 		out.Next = order.Token(*next)
 	}
-	out.Gangs = viewAll(rows, rowView)
+	out.Gangs = convertAll(rows, rowView)
 	out.Total = total
 	return out, r.Context().Err()
 }
 
-// listArchived returns the archived gangs that the caller may see and that can share a page with live.
-func (s *Server) listArchived(r *http.Request, want ganginfo.Selection, live []ganginfo.Status) (page ganginfo.ArchivePage, err error) {
+// listArchived returns the archived gangs that the caller may see, and that may belong on the same page as the live
+// gangs from Consul.
+func (s *Server) listArchived(r *http.Request, filter ganginfo.Selection, live []ganginfo.Status) (page ganginfo.ArchivePage, err error) {
 	var until *ganginfo.Cursor
-	if len(live) == want.Limit {
-		until = new(want.Order.Key(&live[len(live)-1]))
-		if want.Order.FinishedSeq(until) == 0 {
+	if len(live) == filter.Limit {
+		until = new(filter.Order.Key(&live[len(live)-1]))
+		if filter.Order.FinishedSeq(until) == 0 {
 			return page, nil // active gangs fill the page
 		}
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), archiveTimeout)
 	defer cancel()
-	if _, isViewer := s.queue(r).(viewerQueue); isViewer {
-		page, err = s.history.List(ctx, want, until)
-		page.Gangs = viewAll(page.Gangs, withoutContent)
+	if _, isViewer := s.queueFor(r).(viewerQueue); isViewer {
+		page, err = s.history.List(ctx, filter, until)
+		page.Gangs = convertAll(page.Gangs, withoutContent)
 		return page, err
 	}
-	q, isTenant := s.queue(r).(tenantQueue)
+	q, isTenant := s.queueFor(r).(tenantQueue)
 	if !isTenant {
-		return s.history.List(ctx, want, until)
+		return s.history.List(ctx, filter, until)
 	}
-	if want.Tenant != "" && want.Tenant != q.tenant {
+	if filter.Tenant != "" && filter.Tenant != q.tenant {
 		return page, nil
 	}
-	want.Tenant = q.tenant
-	page, err = s.history.List(ctx, want, until)
+	filter.Tenant = q.tenant
+	page, err = s.history.List(ctx, filter, until)
 	if err == nil {
 		page.Gangs, err = q.redactAll(r.Context(), page.Gangs)
 	}
@@ -99,14 +101,14 @@ func rowView(g ganginfo.Status) client.Gang {
 	return out
 }
 
-// replay returns the gangs that an earlier request with the same idempotency key created, if any.
-// Submit also finds those that are all in Consul.
-func (s *Server) replay(r *http.Request, specs []gang.Spec) ([]ganginfo.Status, error) {
+// findReplay returns the gangs that an earlier request with the same idempotency key created, if any. It is needed
+// for archived gangs. Submit itself detects a replay whose gangs are all still in Consul.
+func (s *Server) findReplay(r *http.Request, specs []gang.Spec) ([]ganginfo.Status, error) {
 	if s.history == nil || len(specs) == 0 || specs[0].Submission == nil || r.Header.Get(client.NewKeyHeader) == "true" {
 		return nil, nil
 	}
 	gangs, err := s.history.Replay(r.Context(), specs)
-	if q, isTenant := s.queue(r).(tenantQueue); isTenant && err == nil {
+	if q, isTenant := s.queueFor(r).(tenantQueue); isTenant && err == nil {
 		return q.redactAll(r.Context(), gangs)
 	}
 	return gangs, err

@@ -35,7 +35,7 @@ func TestList_ATenantSeesOnlyItsOwnArchivedGangs(t *testing.T) {
 	}{{a.acme, "", true, false}, {a.acme, "?tenant=other", false, false}, {a.acme, "?name=private", false, false}, {a.operator, "", true, true}} {
 		status, body := a.call(t, c.secret, "GET", "/v1/gangs"+c.query, "")
 		if status != http.StatusOK || strings.Contains(body, "mine-") != c.mine || strings.Contains(body, "private-") != c.private {
-			t.Errorf("%q: %d %s", c.query, status, body)
+			t.Errorf("%q: %d %s, want exactly the gangs that the caller may see", c.query, status, body)
 		}
 	}
 }
@@ -45,7 +45,7 @@ func TestList_RejectsInvalidHistoryParameters(t *testing.T) {
 	for _, query := range []string{"label=run", "label=a%20b=1", "label=a=1&label=a=2", "group=tenants", "archived=no"} {
 		name, _, _ := strings.Cut(query, "=")
 		if response, body := call(t, "GET", url+"/v1/gangs?"+query, "", ""); response.StatusCode != http.StatusBadRequest || !strings.Contains(body, `"param":"`+name) {
-			t.Errorf("%s: %s", query, body)
+			t.Errorf("%s: %s, want 400 that names the parameter", query, body)
 		}
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// bindKey records the request's Idempotency-Key, if it has one, in specs.
-func bindKey(r *http.Request, specs []gang.Spec) error {
+// bindIdempotencyKey records the request's Idempotency-Key, if it has one, in specs.
+func bindIdempotencyKey(r *http.Request, specs []gang.Spec) error {
 	key := r.Header.Get("Idempotency-Key")
 	if key == "" {
 		return nil
@@ -36,7 +36,7 @@ func shortHash(data []byte) string {
 	return base64.RawURLEncoding.EncodeToString(sum[:16])
 }
 
-// isReplay reports whether g was created by an earlier request than sent.
-func isReplay(g ganginfo.Status, sent *gang.Submission) bool {
-	return sent != nil && g.Spec != nil && g.Spec.Submission != nil && g.Spec.Submission.Nonce != sent.Nonce
+// isReplay reports whether g was created by an earlier request, rather than by the current submission.
+func isReplay(g ganginfo.Status, current *gang.Submission) bool {
+	return current != nil && g.Spec != nil && g.Spec.Submission != nil && g.Spec.Submission.Nonce != current.Nonce
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/auth"
 )
 
-// localCallerKey holds the identity of a request from within this process.
+// localCallerKey is the context key for the caller of a request that comes from within this process.
 type localCallerKey struct{}
 
 // LocalClient returns a client whose requests are served in this process on behalf of caller, with the same access

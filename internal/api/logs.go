@@ -28,21 +28,22 @@ type Logs interface {
 	FirstFailure(ctx context.Context, g *gang.Record, attempt int) (*ganginfo.RankFailure, error)
 }
 
-// LiveLogs reaches the members of running gangs, which upload their logs infrequently unless someone reads them.
+// LiveLogs makes the members of running gangs upload their logs promptly. They upload infrequently unless the logs
+// are being read.
 type LiveLogs interface {
-	// Follow keeps the members' stored logs current for a few seconds. It waits briefly until they are.
+	// Follow makes the members keep their stored logs current for a few seconds. It waits briefly until the logs are current.
 	Follow(ctx context.Context, members []client.MemberStatus)
 }
 
-// follow brings the stored logs that a query selects up to date.
-func (s *Server) follow(ctx context.Context, g ganginfo.Status, q client.LogQuery) {
+// refreshLogs brings the stored logs that a query selects up to date.
+func (s *Server) refreshLogs(ctx context.Context, g ganginfo.Status, q client.LogQuery) {
 	if s.liveLogs == nil || q.Attempt != 0 && q.Attempt != g.Attempt {
 		return
 	}
 	s.liveLogs.Follow(ctx, membersOfRank(g.Lanes, q.Rank))
 }
 
-// membersOfRank returns the member that has a rank, or all members for nil.
+// membersOfRank returns the member that runs a rank, or all members if rank is nil.
 func membersOfRank(members []client.MemberStatus, rank *int) []client.MemberStatus {
 	if rank == nil {
 		return members
@@ -57,16 +58,17 @@ func membersOfRank(members []client.MemberStatus, rank *int) []client.MemberStat
 	return nil
 }
 
-// readLogs returns the handler for a page of logs. It waits for the members without a slot, so that a silent node delays no other read.
-func (s *Server) readLogs() rest.Handler {
+// logsHandler returns the handler for a page of logs. The handler waits for the members before it takes a slot, so
+// that an unresponsive node delays no other read.
+func (s *Server) logsHandler() rest.Handler {
 	slots := newRequestSlots(maxLogReads)
 	return func(w http.ResponseWriter, r *http.Request) error {
-		g, q, err := s.gangQuery(r, "attempt", "rank", "cursor", "tail")
+		g, q, err := s.gangAndLogQuery(r, "attempt", "rank", "cursor", "tail")
 		if err != nil {
 			return err
 		}
-		s.follow(r.Context(), g, q)
-		return slots.use(r, func() error { return s.sendLogPage(w, r, g, q) })
+		s.refreshLogs(r.Context(), g, q)
+		return slots.run(r, func() error { return s.sendLogPage(w, r, g, q) })
 	}
 }
 
@@ -93,8 +95,8 @@ func logLinesView(attempt int, lines []gang.LogLine) []client.LogLine {
 	return out
 }
 
-func (s *Server) firstFailure(w http.ResponseWriter, r *http.Request) error {
-	g, q, err := s.gangQuery(r, "attempt")
+func (s *Server) getFirstFailure(w http.ResponseWriter, r *http.Request) error {
+	g, q, err := s.gangAndLogQuery(r, "attempt")
 	if err != nil {
 		return err
 	}
@@ -113,16 +115,16 @@ func (s *Server) firstFailure(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// gangQuery returns the request's gang, and the lines that its parameters select.
-func (s *Server) gangQuery(r *http.Request, allowed ...string) (g ganginfo.Status, q client.LogQuery, err error) {
-	g, err = s.gang(r)
+// gangAndLogQuery returns the request's gang, and the log query that its parameters describe.
+func (s *Server) gangAndLogQuery(r *http.Request, allowed ...string) (g ganginfo.Status, q client.LogQuery, err error) {
+	g, err = s.requestedGang(r)
 	if err == nil {
-		q, err = logQuery(r.URL.Query(), g, allowed...)
+		q, err = parseLogQuery(r.URL.Query(), g, allowed...)
 	}
 	return g, q, err
 }
 
-func logQuery(values url.Values, g ganginfo.Status, allowed ...string) (q client.LogQuery, err error) {
+func parseLogQuery(values url.Values, g ganginfo.Status, allowed ...string) (q client.LogQuery, err error) {
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		if !slices.Contains(allowed, name) {
 			return q, rest.Invalid(name, "unknown parameter %q: expected %s", name, strings.Join(allowed, ", "))
@@ -162,5 +164,5 @@ func intParameter(values url.Values, name string, low, high int) (int, error) {
 }
 
 func storeProblem(action string, err error) *rest.Problem {
-	return &rest.Problem{Status: http.StatusBadGateway, Code: client.CodeBlobStore, Cause: err, RetryAfter: retryAfter(err), Message: action + ": the blob store is unavailable"}
+	return &rest.Problem{Status: http.StatusBadGateway, Code: client.CodeBlobStore, Cause: err, RetryAfter: retryAfterSeconds(err), Message: action + ": the blob store is unavailable"}
 }

@@ -7,12 +7,12 @@ import (
 	"github.com/gangd/gangd/internal/api/rest"
 )
 
-func (s *Server) windows(w http.ResponseWriter, r *http.Request) error {
+func (s *Server) listWindows(w http.ResponseWriter, r *http.Request) error {
 	windows, err := s.scheduler.Windows(r.Context())
 	if err != nil {
 		return err
 	}
-	rest.WriteJSON(w, http.StatusOK, client.Maintenance{Windows: viewAll(windows, windowView)})
+	rest.WriteJSON(w, http.StatusOK, client.Maintenance{Windows: convertAll(windows, windowView)})
 	return nil
 }
 
@@ -29,12 +29,12 @@ func (s *Server) planWindow(w http.ResponseWriter, r *http.Request) error {
 	if err := s.scheduler.PlanWindow(r.Context(), windowRecord(body)); err != nil {
 		return err
 	}
-	return s.windows(w, r)
+	return s.listWindows(w, r)
 }
 
 func (s *Server) cancelWindow(w http.ResponseWriter, r *http.Request) error {
 	if err := s.scheduler.CancelWindow(r.Context(), r.PathValue("name")); err != nil {
 		return err
 	}
-	return s.windows(w, r)
+	return s.listWindows(w, r)
 }

@@ -23,7 +23,7 @@ import (
 
 const requestIDHeader = "X-Request-Id"
 
-var requestIDRule = regexp.MustCompile(`^[A-Za-z0-9._-]{1,64}$`)
+var requestIDPattern = regexp.MustCompile(`^[A-Za-z0-9._-]{1,64}$`)
 
 // withRequestContext is the outermost middleware. It gives each request an ID and its limits, recovers from panics,
 // and logs the request.
@@ -31,11 +31,11 @@ func (s *Server) withRequestContext(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		start := time.Now()
 		id := r.Header.Get(requestIDHeader)
-		if !requestIDRule.MatchString(id) {
+		if !requestIDPattern.MatchString(id) {
 			id = newRequestID()
 			r.Header.Set(requestIDHeader, id)
 		}
-		out := &response{ResponseWriter: w, controller: http.NewResponseController(w)}
+		out := &recordingWriter{ResponseWriter: w, controller: http.NewResponseController(w)}
 		out.Header().Set(requestIDHeader, id)
 		out.Header().Set("X-Content-Type-Options", "nosniff")
 
@@ -43,7 +43,7 @@ func (s *Server) withRequestContext(next http.Handler) http.Handler {
 		// because the connection's previous request has set it.
 		_ = out.controller.SetReadDeadline(start.Add(s.bodyTimeout))
 		_ = out.controller.SetWriteDeadline(start.Add(requestTimeout + writeTimeout))
-		r.Body = http.MaxBytesReader(w, r.Body, maxBody(r))
+		r.Body = http.MaxBytesReader(w, r.Body, maxBodyBytes(r))
 		defer func() {
 			if panicValue := recover(); panicValue != nil {
 				s.handlePanic(out, r, panicValue)
@@ -55,8 +55,8 @@ func (s *Server) withRequestContext(next http.Handler) http.Handler {
 	})
 }
 
-// maxBody returns the size limit of a request's body. It is larger for requests that may include an image.
-func maxBody(r *http.Request) int64 {
+// maxBodyBytes returns the size limit of a request's body. It is larger for requests that may include an image.
+func maxBodyBytes(r *http.Request) int64 {
 	if strings.HasPrefix(r.URL.Path, "/v1/videos") {
 		return videoapi.MaxBodyBytes
 	}
@@ -69,9 +69,9 @@ func maxBody(r *http.Request) int64 {
 	return config.MaxFileBytes
 }
 
-// handlePanic sends an error response for a handler that has panicked. It passes on http.ErrAbortHandler, with which
-// the proxy aborts a response.
-func (s *Server) handlePanic(out *response, r *http.Request, panicValue any) {
+// handlePanic sends an error response for a handler that has panicked. It panics again with http.ErrAbortHandler,
+// which the proxy uses to abort a response.
+func (s *Server) handlePanic(out *recordingWriter, r *http.Request, panicValue any) {
 	if panicValue == http.ErrAbortHandler {
 		panic(panicValue)
 	}
@@ -89,22 +89,22 @@ func newRequestID() string {
 	return hex.EncodeToString(b[:])
 }
 
-// response records the status and size of a response, and gives each write its own deadline.
-type response struct {
+// recordingWriter records the status and size of a response, and gives each write its own deadline.
+type recordingWriter struct {
 	http.ResponseWriter
 	controller *http.ResponseController
 	status     int
 	written    int64
 }
 
-func (w *response) WriteHeader(status int) {
+func (w *recordingWriter) WriteHeader(status int) {
 	if w.status == 0 || w.status < 200 {
 		w.status = status
 	}
 	w.ResponseWriter.WriteHeader(status)
 }
 
-func (w *response) Write(b []byte) (int, error) {
+func (w *recordingWriter) Write(b []byte) (int, error) {
 	if w.status == 0 {
 		w.status = http.StatusOK
 	}
@@ -115,7 +115,7 @@ func (w *response) Write(b []byte) (int, error) {
 }
 
 // Unwrap lets an http.ResponseController reach the connection.
-func (w *response) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+func (w *recordingWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 type metrics struct {
 	requests *prometheus.CounterVec
@@ -151,7 +151,7 @@ func (s *Server) withMetrics(rt rest.Route, next http.HandlerFunc) http.Handler 
 		start := time.Now()
 		defer func() {
 			status := 0
-			if out, ok := w.(*response); ok {
+			if out, ok := w.(*recordingWriter); ok {
 				status = out.status
 			}
 			s.metrics.requests.WithLabelValues(method, rt.Path, strconv.Itoa(status)).Inc()

@@ -18,75 +18,75 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// parameters describes the query and header parameters, by the names that Route.Params uses.
+// parameters describes the query and header parameters. It is keyed by the names that Route.Params uses.
 var parameters = map[string]object{
-	"after":           query("after", "Pagination cursor: the last ID of the previous page", object{"type": "string"}),
-	"limit":           query("limit", "Page size", object{"type": "integer", "minimum": 1, "maximum": videoapi.MaxPage, "default": videoapi.DefaultPage}),
-	"order":           query("order", "Sort order by creation time", object{"type": "string", "enum": []string{"asc", "desc"}, "default": "desc"}),
-	"member":          query("member", "Download the output directory of this member", object{"type": "integer", "minimum": 0}),
+	"after":           queryParameter("after", "Pagination cursor: the last ID of the previous page", object{"type": "string"}),
+	"limit":           queryParameter("limit", "Page size", object{"type": "integer", "minimum": 1, "maximum": videoapi.MaxPage, "default": videoapi.DefaultPage}),
+	"order":           queryParameter("order", "Sort order by creation time", object{"type": "string", "enum": []string{"asc", "desc"}, "default": "desc"}),
+	"member":          queryParameter("member", "Download the output directory of this member", object{"type": "integer", "minimum": 0}),
 	"key":             {"name": "key", "in": "query", "required": true, "description": "A key from the list of files or parts", "schema": object{"type": "string"}},
-	"phase":           query("phase", "Filter by group of states", object{"type": "string", "enum": []string{"placed", "pending", "finished"}}),
-	"search":          query("search", "A state, or part of an ID, template or model", object{"type": "string"}),
-	"page":            query("page", "Page number", object{"type": "integer", "minimum": 1}),
-	"variant":         query("variant", "File to download. Only operators can download unpublished, the output of a video that failed validation", object{"type": "string", "enum": []string{"video", "thumbnail", "spritesheet", "unpublished"}, "default": "video"}),
-	"expires":         query("expires", "Expiry of a signed URL in Unix seconds", object{"type": "integer", "format": "int64"}),
-	"signature":       query("signature", "Signature of a signed URL; replaces the bearer token", object{"type": "string"}),
+	"phase":           queryParameter("phase", "Filter by group of states", object{"type": "string", "enum": []string{"placed", "pending", "finished"}}),
+	"search":          queryParameter("search", "A state, or part of an ID, template or model", object{"type": "string"}),
+	"page":            queryParameter("page", "Page number", object{"type": "integer", "minimum": 1}),
+	"variant":         queryParameter("variant", "File to download. Only operators can download unpublished, the output of a video that failed validation", object{"type": "string", "enum": []string{"video", "thumbnail", "spritesheet", "unpublished"}, "default": "video"}),
+	"expires":         queryParameter("expires", "Expiry of a signed URL in Unix seconds", object{"type": "integer", "format": "int64"}),
+	"signature":       queryParameter("signature", "Signature of a signed URL; replaces the bearer token", object{"type": "string"}),
 	"state":           {"name": "state", "in": "query", "description": "Filter by comma-separated states", "explode": false, "schema": object{"type": "array", "items": object{"type": "string", "enum": stateFilterNames()}}},
-	"tier":            query("tier", "Filter by tier", object{"type": "string"}),
-	"template":        query("template", "Filter by template", object{"type": "string"}),
-	"model":           query("model", "Filter by model", object{"type": "string"}),
-	"name":            query("name", "Filter by gang name", object{"type": "string"}),
-	"submitter":       query("submitter", "Filter by the name, or else ID, of the submitting token", object{"type": "string"}),
-	"user":            query("user", "Filter by the submitting user", object{"type": "string"}),
-	"owner":           query("owner", "With me, list the gangs that have the request's token name and Gangd-User. With token, list those that have its token name and no user, by default in the token's default tenant", object{"type": "string", "enum": []string{client.OwnerMe, client.OwnerToken}}),
-	"label":           query("label", "Filter by labels, each as KEY=VALUE; all must match", object{"type": "array", "items": object{"type": "string", "pattern": "="}}),
-	"archived":        query("archived", "If false, list only the gangs in Consul: the active ones, and about the last 1,000 finished", object{"type": "boolean", "default": true}),
-	"group":           query("group", "List each array as its first matching element, with array_counts", object{"type": "string", "enum": []string{"arrays"}}),
-	"video_status":    query("status", "Filter by status", object{"type": "string", "enum": video.Statuses()}),
-	"code":            query("code", "Filter by wait code", object{"type": "string"}),
-	"array":           query("array", "Filter by array ID", object{"type": "string"}),
-	"from":            query("from", "First UTC date or month, such as 2026-03-14 or 2026-03", object{"type": "string", "pattern": datePattern}),
-	"to":              query("to", "Last UTC date or month, inclusive", object{"type": "string", "pattern": datePattern}),
-	"period":          query("period", "Length of each row's period", object{"type": "string", "enum": usagePeriods, "default": "month"}),
-	"organization":    query("organization", "Only the tenants that are now in this organization", object{"type": "string"}),
-	"by":              query("by", "Comma-separated columns to group by (organization, tenant, tier and model), or none", object{"type": "string", "default": "tenant,tier,model"}),
-	"since_ms":        query("since_ms", "Accepted at or after this time, in Unix milliseconds", object{"type": "integer", "format": "int64"}),
-	"until_ms":        query("until_ms", "Accepted before this time, in Unix milliseconds", object{"type": "integer", "format": "int64"}),
-	"sort":            query("sort", "Sort order; by default that of the cursor, or else active. With newest and oldest, gangs never move between pages", object{"type": "string", "enum": ganginfo.ListOrders()}),
-	"tenant":          query("tenant", "Tenant name. A tenant token can access only its own tenant", object{"type": "string"}),
-	"prefix":          query("prefix", "Filter by ID prefix", object{"type": "string"}),
-	"most":            query("limit", "Maximum number of results. A shorter page is the last only if it has no next", object{"type": "integer", "minimum": 1, "maximum": MaxListLimit, "default": DefaultListLimit}),
-	"node":            query("node", "Filter by node ID or name", object{"type": "array", "items": object{"type": "string"}}),
-	"attempt":         query("attempt", "Attempt number, starting at 1. Default: the latest, or all for /output", object{"type": "integer", "minimum": 1}),
-	"rank":            query("rank", "Filter by rank", object{"type": "integer", "minimum": 0}),
-	"tail":            query("tail", "Start at the attempt's last lines, this many. Ignored with a cursor", object{"type": "integer", "minimum": 0, "maximum": ganginfo.MaxLogTail}),
-	"cursor":          query("cursor", "Continue from the cursor that the previous page returned", object{"type": "string"}),
-	"command":         query("command", "The program, repeated for each argument", object{"type": "array", "items": object{"type": "string"}}),
-	"exec_member":     query("member", "The member in whose lane the command runs", object{"type": "integer", "minimum": 0, "default": 0}),
-	"port":            query("port", "The port in the member's lane. Required", object{"type": "integer", "minimum": 1, "maximum": 65535}),
-	"forward_member":  query("member", "The member whose processes listen on the port", object{"type": "integer", "minimum": 0, "default": 0}),
-	"tty":             query("tty", "Allocate a terminal", object{"type": "boolean"}),
-	"term":            query("term", "The terminal's TERM", object{"type": "string"}),
-	"rows":            query("rows", "The terminal's height", object{"type": "integer", "minimum": 0}),
-	"columns":         query("columns", "The terminal's width", object{"type": "integer", "minimum": 0}),
-	"Idempotency-Key": header("Idempotency-Key", "Client-chosen key of up to 255 bytes. For at least 24 hours, repeating a request with the same key returns the original gangs or video", object{"type": "string", "maxLength": rest.MaxKeyBytes}),
-	"new_key":         header(client.NewKeyHeader, "Declares that no earlier request had this Idempotency-Key, so that the archive is not searched for it", object{"type": "boolean"}),
-	"Gangd-User":      header(client.UserHeader, "The person who sends the request, such as LOGIN@HOST. It is not verified. It is cut to 300 characters, and unprintable ones become underscores", object{"type": "string"}),
-	"Last-Event-ID":   header("Last-Event-ID", "Resume the stream after this event", object{"type": "string"}),
-	"Range":           header("Range", "Byte range, such as bytes=0-1023", object{"type": "string"}),
+	"tier":            queryParameter("tier", "Filter by tier", object{"type": "string"}),
+	"template":        queryParameter("template", "Filter by template", object{"type": "string"}),
+	"model":           queryParameter("model", "Filter by model", object{"type": "string"}),
+	"name":            queryParameter("name", "Filter by gang name", object{"type": "string"}),
+	"submitter":       queryParameter("submitter", "Filter by the name, or else ID, of the submitting token", object{"type": "string"}),
+	"user":            queryParameter("user", "Filter by the submitting user", object{"type": "string"}),
+	"owner":           queryParameter("owner", "With me, list the gangs that have the request's token name and Gangd-User. With token, list those that have its token name and no user, by default in the token's default tenant", object{"type": "string", "enum": []string{client.OwnerMe, client.OwnerToken}}),
+	"label":           queryParameter("label", "Filter by labels, each as KEY=VALUE; all must match", object{"type": "array", "items": object{"type": "string", "pattern": "="}}),
+	"archived":        queryParameter("archived", "If false, list only the gangs in Consul: the active ones, and about the last 1,000 finished", object{"type": "boolean", "default": true}),
+	"group":           queryParameter("group", "List each array as its first matching element, with array_counts", object{"type": "string", "enum": []string{"arrays"}}),
+	"video_status":    queryParameter("status", "Filter by status", object{"type": "string", "enum": video.Statuses()}),
+	"code":            queryParameter("code", "Filter by wait code", object{"type": "string"}),
+	"array":           queryParameter("array", "Filter by array ID", object{"type": "string"}),
+	"from":            queryParameter("from", "First UTC date or month, such as 2026-03-14 or 2026-03", object{"type": "string", "pattern": datePattern}),
+	"to":              queryParameter("to", "Last UTC date or month, inclusive", object{"type": "string", "pattern": datePattern}),
+	"period":          queryParameter("period", "Length of each row's period", object{"type": "string", "enum": usagePeriods, "default": "month"}),
+	"organization":    queryParameter("organization", "Only the tenants that are now in this organization", object{"type": "string"}),
+	"by":              queryParameter("by", "Comma-separated columns to group by (organization, tenant, tier and model), or none", object{"type": "string", "default": "tenant,tier,model"}),
+	"since_ms":        queryParameter("since_ms", "Accepted at or after this time, in Unix milliseconds", object{"type": "integer", "format": "int64"}),
+	"until_ms":        queryParameter("until_ms", "Accepted before this time, in Unix milliseconds", object{"type": "integer", "format": "int64"}),
+	"sort":            queryParameter("sort", "Sort order; by default that of the cursor, or else active. With newest and oldest, gangs never move between pages", object{"type": "string", "enum": ganginfo.ListOrders()}),
+	"tenant":          queryParameter("tenant", "Tenant name. A tenant token can access only its own tenant", object{"type": "string"}),
+	"prefix":          queryParameter("prefix", "Filter by ID prefix", object{"type": "string"}),
+	"most":            queryParameter("limit", "Maximum number of results. A shorter page is the last only if it has no next", object{"type": "integer", "minimum": 1, "maximum": MaxListLimit, "default": DefaultListLimit}),
+	"node":            queryParameter("node", "Filter by node ID or name", object{"type": "array", "items": object{"type": "string"}}),
+	"attempt":         queryParameter("attempt", "Attempt number, starting at 1. Default: the latest, or all for /output", object{"type": "integer", "minimum": 1}),
+	"rank":            queryParameter("rank", "Filter by rank", object{"type": "integer", "minimum": 0}),
+	"tail":            queryParameter("tail", "Start at the attempt's last lines, this many. Ignored with a cursor", object{"type": "integer", "minimum": 0, "maximum": ganginfo.MaxLogTail}),
+	"cursor":          queryParameter("cursor", "Continue from the cursor that the previous page returned", object{"type": "string"}),
+	"command":         queryParameter("command", "The program, repeated for each argument", object{"type": "array", "items": object{"type": "string"}}),
+	"exec_member":     queryParameter("member", "The member in whose lane the command runs", object{"type": "integer", "minimum": 0, "default": 0}),
+	"port":            queryParameter("port", "The port in the member's lane. Required", object{"type": "integer", "minimum": 1, "maximum": 65535}),
+	"forward_member":  queryParameter("member", "The member whose processes listen on the port", object{"type": "integer", "minimum": 0, "default": 0}),
+	"tty":             queryParameter("tty", "Allocate a terminal", object{"type": "boolean"}),
+	"term":            queryParameter("term", "The terminal's TERM", object{"type": "string"}),
+	"rows":            queryParameter("rows", "The terminal's height", object{"type": "integer", "minimum": 0}),
+	"columns":         queryParameter("columns", "The terminal's width", object{"type": "integer", "minimum": 0}),
+	"Idempotency-Key": headerParameter("Idempotency-Key", "Client-chosen key of up to 255 bytes. For at least 24 hours, repeating a request with the same key returns the original gangs or video", object{"type": "string", "maxLength": rest.MaxKeyBytes}),
+	"new_key":         headerParameter(client.NewKeyHeader, "Declares that no earlier request had this Idempotency-Key, so that the archive is not searched for it", object{"type": "boolean"}),
+	"Gangd-User":      headerParameter(client.UserHeader, "The person who sends the request, such as LOGIN@HOST. It is not verified. It is cut to 300 characters, and unprintable ones become underscores", object{"type": "string"}),
+	"Last-Event-ID":   headerParameter("Last-Event-ID", "Resume the stream after this event", object{"type": "string"}),
+	"Range":           headerParameter("Range", "Byte range, such as bytes=0-1023", object{"type": "string"}),
 }
 
-func query(name, description string, schema object) object {
+func queryParameter(name, description string, schema object) object {
 	return object{"name": name, "in": "query", "description": description, "schema": schema}
 }
 
-func header(name, description string, schema object) object {
+func headerParameter(name, description string, schema object) object {
 	return object{"name": name, "in": "header", "description": description, "schema": schema}
 }
 
-// headers describes the response headers. The constants below list them for all responses, for video responses, for a
-// new video, and for errors.
-var headers = map[string]object{
+// responseHeaders describes the response headers. The constants below list their names: for all responses, for video
+// responses, for a new video, and for errors.
+var responseHeaders = map[string]object{
 	"X-Request-Id":                   {"description": "Identifies the request in the agent's logs", "schema": object{"type": "string"}},
 	"Openai-Poll-After-Ms":           {"description": "Suggested polling interval in milliseconds", "schema": object{"type": "integer"}},
 	"Location":                       {"description": "Path of the created resource", "schema": object{"type": "string"}},
@@ -99,7 +99,7 @@ var headers = map[string]object{
 }
 
 const (
-	everyHeader     = "X-Request-Id"
+	commonHeaders   = "X-Request-Id"
 	videoHeaders    = " Openai-Poll-After-Ms"
 	newVideoHeaders = " Location Idempotent-Replayed X-Ratelimit-Limit-Requests X-Ratelimit-Remaining-Requests X-Ratelimit-Reset-Requests"
 	errorHeaders    = " Retry-After X-Should-Retry"
@@ -126,6 +126,7 @@ func reference(kind, name string) object {
 	return object{"$ref": "#/components/" + kind + "/" + name}
 }
 
+// references returns references to the components with the given space-separated names, both as a list and keyed by name.
 func references(kind, names string) (list []object, byName object) {
 	byName = make(object)
 	for _, name := range strings.Fields(names) {
@@ -135,10 +136,10 @@ func references(kind, names string) (list []object, byName object) {
 	return list, byName
 }
 
-// document describes routes in OpenAPI 3.1.
-func document(routes []rest.Route) ([]byte, error) {
+// buildDocument returns the OpenAPI 3.1 document that describes the routes.
+func buildDocument(routes []rest.Route) ([]byte, error) {
 	types := newSchemas()
-	types.closeRequests(routes)
+	types.forbidUnknownRequestFields(routes)
 	paths := make(map[string]object)
 	for _, rt := range routes {
 		if rt.ID == "" || rt.Summary == "" {
@@ -149,10 +150,10 @@ func document(routes []rest.Route) ([]byte, error) {
 		}
 		paths[rt.Path][strings.ToLower(rt.Method)] = describeRoute(rt, types)
 	}
-	failed := make(object)
+	errorResponses := make(object)
 	for status, text := range errorDescriptions {
-		_, with := references("headers", everyHeader+errorHeaders)
-		failed[status] = object{"description": text, "headers": with, "content": types.json(client.ErrorBody{})}
+		_, headerRefs := references("headers", commonHeaders+errorHeaders)
+		errorResponses[status] = object{"description": text, "headers": headerRefs, "content": types.jsonContent(client.ErrorBody{})}
 	}
 	if types.err != nil {
 		return nil, fmt.Errorf("generate OpenAPI document: %w", types.err)
@@ -176,7 +177,7 @@ func document(routes []rest.Route) ([]byte, error) {
 		},
 		"paths": paths,
 		"components": object{
-			"schemas": types.components, "parameters": parameters, "headers": headers, "responses": failed,
+			"schemas": types.components, "parameters": parameters, "headers": responseHeaders, "responses": errorResponses,
 			"securitySchemes": object{
 				"bearer": object{"type": "http", "scheme": "bearer", "description": "A token created by an operator. Not required if authentication is disabled"},
 				"link":   object{"type": "apiKey", "in": "query", "name": "signature", "description": "A signed URL from a video's links"},
@@ -185,17 +186,17 @@ func document(routes []rest.Route) ([]byte, error) {
 	})
 }
 
-var inPath = regexp.MustCompile(`\{(\w+)\}`)
+var pathParameterPattern = regexp.MustCompile(`\{(\w+)\}`)
 
 // describeRoute returns the OpenAPI operation of a route.
 func describeRoute(rt rest.Route, types *schemas) object {
-	with, _ := references("parameters", rt.Params)
-	for _, m := range inPath.FindAllStringSubmatch(rt.Path, -1) {
+	params, _ := references("parameters", rt.Params)
+	for _, m := range pathParameterPattern.FindAllStringSubmatch(rt.Path, -1) {
 		schema := object{"type": "string"}
 		if strings.HasPrefix(rt.Path, "/v1/gangs/") || strings.HasPrefix(rt.Path, "/v1/arrays/") {
 			schema["pattern"] = idPattern
 		}
-		with = append(with, object{"name": m[1], "in": "path", "required": true, "schema": schema})
+		params = append(params, object{"name": m[1], "in": "path", "required": true, "schema": schema})
 	}
 	responses := make(object)
 	for status, body := range rt.Responses {
@@ -221,8 +222,8 @@ func describeRoute(rt rest.Route, types *schemas) object {
 	if details := routeDetails[rt.ID]; details != "" {
 		out["description"] = details
 	}
-	if len(with) > 0 {
-		out["parameters"] = with
+	if len(params) > 0 {
+		out["parameters"] = params
 	}
 	if rt.Request != nil {
 		optional := rt.ID == "rerunGang" || rt.ID == "createUpload"
@@ -235,15 +236,15 @@ func describeRoute(rt rest.Route, types *schemas) object {
 }
 
 func describeResponse(rt rest.Route, status int, body any, types *schemas) object {
-	names := everyHeader
-	if _, is := body.(client.Video); is {
+	names := commonHeaders
+	if _, ok := body.(client.Video); ok {
 		names += videoHeaders
 	}
 	if strings.Contains(rt.Params, "Idempotency-Key") {
 		names += newVideoHeaders
 	}
-	_, with := references("headers", names)
-	out := object{"description": http.StatusText(status), "headers": with}
+	_, headerRefs := references("headers", names)
+	out := object{"description": http.StatusText(status), "headers": headerRefs}
 	if body != nil {
 		out["content"] = types.content(body)
 	}
@@ -252,21 +253,21 @@ func describeResponse(rt rest.Route, status int, body any, types *schemas) objec
 
 // tagOf returns the OpenAPI tag under which a route is listed.
 func tagOf(rt rest.Route) string {
-	switch part := strings.Split(rt.Path, "/"); {
+	switch segments := strings.Split(rt.Path, "/"); {
 	case strings.HasPrefix(rt.Path, registryPath):
 		return "registry"
 	case rt.Access == rest.Operators || rt.Access == rest.Viewers || rt.Access == rest.Public:
 		return "operators"
 	case rt.Path == "/v1/usage":
 		return "videos"
-	case part[2] == "shares", part[2] == "usage", part[2] == "uploads":
+	case segments[2] == "shares", segments[2] == "usage", segments[2] == "uploads":
 		return "gangs"
 	default:
-		return part[2]
+		return segments[2]
 	}
 }
 
-func (s *Server) describe(w http.ResponseWriter, r *http.Request) error {
+func (s *Server) getDocument(w http.ResponseWriter, r *http.Request) error {
 	doc, err := s.documentFor(r)
 	if err != nil {
 		return err

@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/api/rest"
 )
 
-// documentFor returns the OpenAPI document. It has the current video models only for callers who may list them.
+// documentFor returns the OpenAPI document. It includes the current video models only if the caller may list them.
 func (s *Server) documentFor(r *http.Request) ([]byte, error) {
 	base, err := s.document()
 	if err != nil || s.videos == nil || s.authorize(r, rest.VideoReaders, new(rest.RequestInfo)) != nil {

@@ -18,7 +18,7 @@ import (
 )
 
 func serverWithAllRoutes() (*Server, error) {
-	return New(Options{Arrays: new(acmeArrays), Scheduler: &fakeScheduler{}, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger(), Videos: newVideos(), Webhooks: newVideos(), Models: struct{ ModelRegistry }{}, Page: http.NotFoundHandler()})
+	return New(Options{Arrays: new(acmeArrays), Scheduler: &fakeScheduler{}, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger(), Videos: newFakeVideos(), Webhooks: newFakeVideos(), Models: struct{ ModelRegistry }{}, Page: http.NotFoundHandler()})
 }
 
 // servedDocument is the OpenAPI document of a server with all routes, as clients parse it.
@@ -37,12 +37,12 @@ var servedDocument = sync.OnceValues(func() (*openapi3.T, error) {
 		return nil, err
 	}
 	for _, schema := range doc.Components.Schemas {
-		schema.Value.AdditionalProperties.Has = new(bool) // later releases may add fields, but this one must have no others
+		schema.Value.AdditionalProperties.Has = new(bool) // the served document allows unknown fields, but this release must not send any
 	}
 	return doc, nil
 })
 
-func TestTheDocumentIsOpenAPI(t *testing.T) {
+func TestDocument_IsValidOpenAPI(t *testing.T) {
 	url := serve(t, &fakeScheduler{}, nil).URL
 	response, text := call(t, "GET", url+"/openapi.json", "", "")
 	doc, err := openapi3.NewLoader().LoadFromData([]byte(text))
@@ -50,7 +50,7 @@ func TestTheDocumentIsOpenAPI(t *testing.T) {
 		t.Fatal(response.Status, err)
 	}
 	if err := doc.Validate(t.Context()); err != nil || doc.Paths.Value("/v1/videos") != nil {
-		t.Errorf("without videos: %v", err)
+		t.Errorf("the document without the video service is invalid or has video routes: %v", err)
 	}
 	doc, err = servedDocument()
 	if err != nil {
@@ -62,7 +62,7 @@ func TestTheDocumentIsOpenAPI(t *testing.T) {
 }
 
 func TestDocument_RefusesARouteWithoutADescription(t *testing.T) {
-	if _, err := document([]rest.Route{{Method: "GET", Path: "/v1/dreams", Serve: noSuchPath, Access: rest.Tenants}}); err == nil || !strings.Contains(err.Error(), "GET /v1/dreams") {
+	if _, err := buildDocument([]rest.Route{{Method: "GET", Path: "/v1/dreams", Serve: noSuchPath, Access: rest.Tenants}}); err == nil || !strings.Contains(err.Error(), "GET /v1/dreams") {
 		t.Error(err)
 	}
 }
@@ -76,8 +76,8 @@ func operationOf(doc *openapi3.T, r *http.Request) (path string, o *openapi3.Ope
 		}
 	}
 	_, pattern := mux.Handler(r)
-	method, path, is := strings.Cut(pattern, " ")
-	if !is || method != r.Method {
+	method, path, ok := strings.Cut(pattern, " ")
+	if !ok || method != r.Method {
 		return "", nil
 	}
 	return path, doc.Paths.Value(path).GetOperation(method)
@@ -101,21 +101,21 @@ func checkAgainstDocument(t *testing.T, response *http.Response, sent string, bo
 		Options: &openapi3filter.Options{IncludeResponseStatus: true, AuthenticationFunc: openapi3filter.NoopAuthenticationFunc},
 	}
 	for i, segment := range strings.Split(path, "/") {
-		if m := inPath.FindStringSubmatch(segment); m != nil {
+		if m := pathParameterPattern.FindStringSubmatch(segment); m != nil {
 			in.PathParams[m[1]] = strings.Split(r.URL.EscapedPath(), "/")[i]
 		}
 	}
 	out := &openapi3filter.ResponseValidationInput{RequestValidationInput: in, Status: response.StatusCode, Header: response.Header, Options: in.Options}
 	out.SetBodyBytes(body)
 	if err := openapi3filter.ValidateResponse(t.Context(), out); err != nil {
-		t.Errorf("%s %s was answered with what the document does not say: %v", r.Method, r.URL.Path, err)
+		t.Errorf("the response to %s %s does not match the OpenAPI document: %v", r.Method, r.URL.Path, err)
 	}
 	if response.StatusCode >= http.StatusMultipleChoices || sent != "" && r.Header.Get("Content-Type") != "application/json" {
 		return
 	}
 	r.Body = io.NopCloser(strings.NewReader(sent))
 	if err := openapi3filter.ValidateRequest(t.Context(), in); err != nil {
-		t.Errorf("%s %s was taken, and the document forbids it: %v", r.Method, r.URL.Path, err)
+		t.Errorf("%s %s succeeded, although the OpenAPI document forbids the request: %v", r.Method, r.URL.Path, err)
 	}
 }
 
@@ -131,6 +131,6 @@ func checkEventAgainstDocument(t *testing.T, schema, data string) {
 		t.Fatal(err)
 	}
 	if err := doc.Components.Schemas[schema].Value.VisitJSON(value, openapi3.EnableJSONSchema2020()); err != nil {
-		t.Errorf("an event is no %s: %v", schema, err)
+		t.Errorf("the data does not match the schema %s: %v", schema, err)
 	}
 }

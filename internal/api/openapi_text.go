@@ -7,7 +7,7 @@ import _ "embed" // for overview
 //go:embed overview.md
 var overview string
 
-// routeDetails add to the summaries of routes, by operation ID.
+// routeDetails holds text that extends the summaries of routes, keyed by operation ID.
 var routeDetails = map[string]string{
 	"submitGangs": "The body is a gang file in HCL, or one or more gangs in JSON. The response is sent once the submission is durable.",
 	"listGangs":   "All filters must match. Listed gangs omit `spec` and `attempts`.",

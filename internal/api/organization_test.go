@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// scopeReports answers with the tenant filter and the organization that a query was confined to.
+// scopeReports is a fake Reports that echoes the tenant filter and the organization to which a query was confined.
 type scopeReports struct{ fakeReports }
 
 func (scopeReports) Usage(_ context.Context, q ganginfo.UsageQuery) (ganginfo.UsageReport, error) {
@@ -33,7 +33,7 @@ func TestUsage_TenantTokenSeesOnlyOrganizationTotals(t *testing.T) {
 	}
 	for _, query := range []string{"by=organization,model", "by=organization&tier=background", "by=organization&tenant=other"} {
 		if status, body := a.call(t, a.acme, "GET", "/v1/usage/gpu?"+query, ""); status != http.StatusForbidden {
-			t.Errorf("%s: %d %s", query, status, body)
+			t.Errorf("%s: %d %s, want 403", query, status, body)
 		}
 	}
 }
@@ -41,10 +41,10 @@ func TestUsage_TenantTokenSeesOnlyOrganizationTotals(t *testing.T) {
 func TestTrace_FiltersByOrganization(t *testing.T) {
 	a := newSecuredAgentWith(t, Options{Reports: fakeReports{}, Archive: fakeReports{}})
 	if _, body := a.call(t, a.acme, "GET", "/v1/usage/trace?organization=o", ""); !strings.Contains(body, "acme") || strings.Contains(body, "other") {
-		t.Errorf("a tenant gets %s", body)
+		t.Errorf("a tenant's trace = %s, want only its own gangs", body)
 	}
 	a = newSecuredAgentWith(t, Options{Reports: scopeReports{}, Archive: fakeReports{}})
 	if _, body := a.call(t, a.operator, "GET", "/v1/usage/trace?organization=empty", ""); body != "" {
-		t.Errorf("an organization without tenants has %s", body)
+		t.Errorf("the trace of an organization without tenants = %s, want it empty", body)
 	}
 }

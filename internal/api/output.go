@@ -30,13 +30,13 @@ func (s *Server) outputRoutes() []rest.Route {
 		{Method: "GET", Path: "/v1/gangs/{id}/output", Serve: s.listOutput(Outputs.List), Access: rest.Tenants, ID: "listOutput",
 			Summary:   "List what a gang wrote in all its attempts, or in one, however they ended",
 			Responses: rest.Responses{200: client.OutputListing{}}, Params: "attempt", Errors: []int{400, 404}},
-		{Method: "GET", Path: "/v1/gangs/{id}/output/content", Serve: s.outputPart, Access: rest.Tenants, Mode: rest.Stream, ID: "getOutputContent",
+		{Method: "GET", Path: "/v1/gangs/{id}/output/content", Serve: s.getOutputPart, Access: rest.Tenants, Mode: rest.Stream, ID: "getOutputContent",
 			Summary:   "Download a part of a gang's output",
 			Responses: content, Params: "key Range", Errors: []int{400, 404}},
 		{Method: "GET", Path: "/v1/gangs/{id}/partial-output", Serve: s.listOutput(Outputs.ListPartial), Access: rest.Tenants, ID: "listPartialOutput",
 			Summary:   "List what a gang wrote in an attempt that did not succeed",
 			Responses: rest.Responses{200: client.PartialOutput{}}, Params: "attempt", Errors: []int{400, 404}},
-		{Method: "GET", Path: "/v1/gangs/{id}/partial-output/content", Serve: s.outputPart, Access: rest.Tenants, Mode: rest.Stream, ID: "getOutputPart",
+		{Method: "GET", Path: "/v1/gangs/{id}/partial-output/content", Serve: s.getOutputPart, Access: rest.Tenants, Mode: rest.Stream, ID: "getOutputPart",
 			Summary:   "Download a part of a gang's partial output",
 			Responses: content, Params: "key Range", Errors: []int{400, 404}},
 	}
@@ -47,29 +47,29 @@ type outputLister func(Outputs, context.Context, *gang.Record, int) (ganginfo.Ou
 
 func (s *Server) listOutput(list outputLister) func(http.ResponseWriter, *http.Request) error {
 	return func(w http.ResponseWriter, r *http.Request) error {
-		g, q, err := s.gangQuery(r, "attempt")
+		g, q, err := s.gangAndLogQuery(r, "attempt")
 		if err != nil {
 			return err
 		}
-		var l ganginfo.OutputListing
+		var listing ganginfo.OutputListing
 		if _, ofVideo := video.FromGangID(g.ID); !ofVideo && s.outputs != nil {
-			l, err = list(s.outputs, r.Context(), &g.Record, q.Attempt)
+			listing, err = list(s.outputs, r.Context(), &g.Record, q.Attempt)
 		}
 		if err != nil {
 			return blobProblem(g.ID, "output", gang.ResultPrefix(g.ID), err)
 		}
-		if g.AwaitsUpload && g.State != gang.Succeeded { // the store cannot know of an upload that an outage has delayed
-			l.UploadingUntil = max(l.UploadingUntil, gang.Millis(time.Now().Add(time.Minute)))
+		if g.AwaitsUpload && g.State != gang.Succeeded { // an outage may have delayed an upload, which the blob store cannot show
+			listing.UploadingUntil = max(listing.UploadingUntil, gang.Millis(time.Now().Add(time.Minute)))
 		}
 		rest.WriteJSON(w, http.StatusOK, client.OutputListing{
-			Attempt: l.Attempt, Attempts: l.Attempts, Warnings: l.Warnings, Incomplete: l.Incomplete, UploadingUntil: l.UploadingUntil,
-			Parts: viewAll(l.Parts, func(p gang.OutputPart) client.OutputPart { return client.OutputPart(p) }),
+			Attempt: listing.Attempt, Attempts: listing.Attempts, Warnings: listing.Warnings, Incomplete: listing.Incomplete, UploadingUntil: listing.UploadingUntil,
+			Parts: convertAll(listing.Parts, func(p gang.OutputPart) client.OutputPart { return client.OutputPart(p) }),
 		})
 		return nil
 	}
 }
 
-func (s *Server) outputPart(w http.ResponseWriter, r *http.Request) error {
+func (s *Server) getOutputPart(w http.ResponseWriter, r *http.Request) error {
 	a := &gang.Artifact{Key: r.URL.Query().Get("key"), ContentType: "application/octet-stream"}
 	a.SHA256, _, _ = strings.Cut(path.Base(a.Key), ".")
 	return s.sendArtifact(w, r, "output with this key", func(g ganginfo.Status) *gang.Artifact {
@@ -80,8 +80,8 @@ func (s *Server) outputPart(w http.ResponseWriter, r *http.Request) error {
 	})
 }
 
-// memberOutput sends the output directory of the member that the query names.
-func (s *Server) memberOutput(w http.ResponseWriter, r *http.Request) error {
+// sendMemberOutput sends the output directory of the member that the query names.
+func (s *Server) sendMemberOutput(w http.ResponseWriter, r *http.Request) error {
 	member, err := strconv.Atoi(r.URL.Query().Get("member"))
 	if err != nil || member < 0 {
 		return &rest.Problem{Status: http.StatusBadRequest, Code: client.CodeInvalidParameter, Param: "member", Message: "member must be a non-negative integer"}

@@ -38,7 +38,7 @@ func newSpecStore(t *testing.T) *securedAgent {
 	return newSecuredAgent(t, func(s *Server) { s.scheduler = specStore{s.scheduler.(*fakeScheduler)} })
 }
 
-// gangsAs sends a request in a user's name, and returns the gangs of the response.
+// gangsAs sends a request with the given Gangd-User header, and returns the gangs of the response.
 func (a *securedAgent) gangsAs(t *testing.T, secret, user, method, path, body string) []client.Gang {
 	t.Helper()
 	status, text := a.call(t, secret, method, path, body, client.UserHeader, user)
@@ -69,7 +69,7 @@ func TestLocalClient_RecordsNoUser(t *testing.T) {
 	local := newSpecStore(t).server.LocalClient(auth.Token{ID: "nomad-job:gangs", Role: auth.Tenant, Tenant: "acme"}, "")
 	accepted, err := local.Submit(t.Context(), client.GangRequest{Name: "job", Template: "ddim", GPUs: 1})
 	if err != nil || accepted.Gangs[0].User != "" || accepted.Gangs[0].Submitter != "nomad-job:gangs" {
-		t.Errorf("got %+v, %v", accepted, err)
+		t.Errorf("Submit = %+v, %v; want the local token as the submitter, and no user", accepted, err)
 	}
 }
 
@@ -104,11 +104,11 @@ func TestList_ByOwner(t *testing.T) {
 		}
 	}
 	if status, text := a.call(t, a.acme, "GET", "/v1/gangs?owner=first", ""); status != 400 {
-		t.Errorf("an unknown owner: %d %s", status, text)
+		t.Errorf("an unknown owner: %d %s, want 400", status, text)
 	}
 }
 
-func TestCanonical_LetsAnotherHostRetry(t *testing.T) {
+func TestCanonical_DoesNotDependOnTheUser(t *testing.T) {
 	from := func(user string) string {
 		return string(gang.Canonical([]gang.Spec{{Name: "train", Derived: gang.Derived{User: user}}}))
 	}

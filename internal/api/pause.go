@@ -11,7 +11,7 @@ import (
 
 const maxStopTimeout = 7 * 24 * time.Hour
 
-// stopRoute serves a stop after a last save.
+// stopRoute returns a route that stops a gang after it has saved a last checkpoint.
 func (s *Server) stopRoute(action gang.StopAction, path, id, summary string) rest.Route {
 	return rest.Route{
 		Method: "POST", Path: path, Access: rest.Tenants, ID: id, Summary: summary,
@@ -33,7 +33,7 @@ func (s *Server) saveAndStop(w http.ResponseWriter, r *http.Request, action gang
 		return gang.RefuseField("timeout_ms", "must be between 0 and 7 days")
 	}
 	options := gang.StopOptions{Action: action, Force: body.Force, Timeout: time.Duration(body.TimeoutMillis) * time.Millisecond}
-	g, err := s.queue(r).SaveAndStop(r.Context(), id, options, actorOf(r))
+	g, err := s.queueFor(r).SaveAndStop(r.Context(), id, options, actorOf(r))
 	if err != nil {
 		return err
 	}

@@ -10,11 +10,11 @@ func elementView(e gang.ArrayElement) client.ArrayElement {
 	return client.ArrayElement{ID: string(e.ID), Index: e.Index, Size: e.Size, MaxParallel: e.MaxParallel}
 }
 
-// arrayView needs at least one element.
+// arrayView converts an array's elements to the array's API type. It needs at least one element.
 func arrayView(elements []ganginfo.Status) client.Array {
-	of := elements[0].Array
+	array := elements[0].Array
 	out := client.Array{
-		ID: string(of.ID), State: client.State(ganginfo.ArrayState(elements)), Size: of.Size, MaxParallel: of.MaxParallel, Counts: make(map[string]int),
+		ID: string(array.ID), State: client.State(ganginfo.ArrayState(elements)), Size: array.Size, MaxParallel: array.MaxParallel, Counts: make(map[string]int),
 	}
 	for _, g := range elements {
 		g.Spec = nil

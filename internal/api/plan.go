@@ -8,10 +8,10 @@ import (
 	"github.com/gangd/gangd/internal/auth"
 )
 
-// maxPlans limits the plans that wait; the leader computes one at a time.
+// maxPlans limits the concurrent requests for a plan. The leader computes one at a time, and the others wait.
 const maxPlans = 8
 
-func (s *Server) plan(w http.ResponseWriter, r *http.Request) error {
+func (s *Server) planGangs(w http.ResponseWriter, r *http.Request) error {
 	specs, err := s.readGangs(r)
 	if err != nil {
 		return err

@@ -6,7 +6,7 @@ import (
 	"github.com/gangd/gangd/internal/api/rest"
 )
 
-func (s *Server) pools(w http.ResponseWriter, r *http.Request) error {
+func (s *Server) listPools(w http.ResponseWriter, r *http.Request) error {
 	pools, err := s.scheduler.Pools(r.Context())
 	if err != nil {
 		return err

@@ -17,9 +17,9 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// retryAfter returns the value of Retry-After, in seconds. For a known outage of the blob store it exceeds
-// client.DefaultRetryTimeout, so that commands report the outage immediately.
-func retryAfter(err error) int {
+// retryAfterSeconds returns the value of Retry-After. For a known outage of the blob store, it exceeds
+// client.DefaultRetryTimeout, so that commands report the outage immediately instead of retrying.
+func retryAfterSeconds(err error) int {
 	if errors.Is(err, gang.ErrStoreUnavailable) {
 		return 30
 	}
@@ -74,7 +74,7 @@ func problemOf(err error) *rest.Problem {
 	case errors.Is(err, gang.ErrOverloaded):
 		return &rest.Problem{Status: http.StatusTooManyRequests, Code: client.CodeOverloaded, Message: err.Error(), RetryAfter: 1}
 	case errors.Is(err, gang.ErrNotNow):
-		return &rest.Problem{Status: http.StatusServiceUnavailable, Code: client.CodeNotNow, Message: err.Error(), RetryAfter: retryAfter(err)}
+		return &rest.Problem{Status: http.StatusServiceUnavailable, Code: client.CodeNotNow, Message: err.Error(), RetryAfter: retryAfterSeconds(err)}
 	case errors.Is(err, gang.ErrOutcomeUnknown):
 		return &rest.Problem{Status: http.StatusBadGateway, Code: client.CodeNotLeading, Message: err.Error(), RetryAfter: 1}
 	case errors.Is(err, gang.ErrNotLeading):

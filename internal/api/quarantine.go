@@ -7,12 +7,12 @@ import (
 	"github.com/gangd/gangd/internal/api/rest"
 )
 
-func (s *Server) quarantines(w http.ResponseWriter, r *http.Request) error {
+func (s *Server) listQuarantines(w http.ResponseWriter, r *http.Request) error {
 	gpus, err := s.scheduler.Quarantines(r.Context())
 	if err != nil {
 		return err
 	}
-	rest.WriteJSON(w, http.StatusOK, client.Quarantine{GPUs: viewAll(gpus, quarantineView)})
+	rest.WriteJSON(w, http.StatusOK, client.Quarantine{GPUs: convertAll(gpus, quarantineView)})
 	return nil
 }
 
@@ -24,12 +24,12 @@ func (s *Server) startQuarantine(w http.ResponseWriter, r *http.Request) error {
 	if err := s.scheduler.StartQuarantine(r.Context(), r.PathValue("gpu"), body.Why); err != nil {
 		return err
 	}
-	return s.quarantines(w, r)
+	return s.listQuarantines(w, r)
 }
 
 func (s *Server) endQuarantine(w http.ResponseWriter, r *http.Request) error {
 	if err := s.scheduler.EndQuarantine(r.Context(), r.PathValue("gpu")); err != nil {
 		return err
 	}
-	return s.quarantines(w, r)
+	return s.listQuarantines(w, r)
 }

@@ -9,12 +9,12 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-func (s *Server) explain(w http.ResponseWriter, r *http.Request) error {
+func (s *Server) explainGang(w http.ResponseWriter, r *http.Request) error {
 	id, err := gangID(r)
 	if err != nil {
 		return err
 	}
-	out, err := s.queue(r).Explain(r.Context(), id)
+	out, err := s.queueFor(r).Explain(r.Context(), id)
 	if err != nil {
 		return err
 	}
@@ -22,8 +22,10 @@ func (s *Server) explain(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-func (s *Server) hold(w http.ResponseWriter, r *http.Request) error    { return s.setHeld(w, r, true) }
-func (s *Server) release(w http.ResponseWriter, r *http.Request) error { return s.setHeld(w, r, false) }
+func (s *Server) holdGang(w http.ResponseWriter, r *http.Request) error { return s.setHeld(w, r, true) }
+func (s *Server) releaseGang(w http.ResponseWriter, r *http.Request) error {
+	return s.setHeld(w, r, false)
+}
 
 func actorOf(r *http.Request) gang.Actor {
 	if rest.InfoOf(r).Caller.Role == auth.Operator {
@@ -37,7 +39,7 @@ func (s *Server) setHeld(w http.ResponseWriter, r *http.Request, held bool) erro
 	if err != nil {
 		return err
 	}
-	g, err := s.queue(r).Hold(r.Context(), id, held, actorOf(r))
+	g, err := s.queueFor(r).Hold(r.Context(), id, held, actorOf(r))
 	if err != nil {
 		return err
 	}
@@ -50,14 +52,14 @@ func (s *Server) forceRelease(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	g, err := s.queue(r).ForceRelease(r.Context(), id, actorOf(r))
+	g, err := s.queueFor(r).ForceRelease(r.Context(), id, actorOf(r))
 	if err == nil {
 		rest.WriteJSON(w, http.StatusOK, GangView(g))
 	}
 	return err
 }
 
-func (s *Server) reorder(w http.ResponseWriter, r *http.Request) error {
+func (s *Server) reorderGang(w http.ResponseWriter, r *http.Request) error {
 	id, err := gangID(r)
 	if err != nil {
 		return err
@@ -74,7 +76,7 @@ func (s *Server) reorder(w http.ResponseWriter, r *http.Request) error {
 			return rest.Invalid("before", "%v", err)
 		}
 	}
-	g, err := s.queue(r).Reorder(r.Context(), id, gang.ID(body.Before), body.To == client.ToLast)
+	g, err := s.queueFor(r).Reorder(r.Context(), id, gang.ID(body.Before), body.To == client.ToLast)
 	if err != nil {
 		return err
 	}

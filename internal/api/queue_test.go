@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-func TestHoldReleaseAndReorder(t *testing.T) {
+func TestQueueAndClusterRoutes_ReturnExpectedStatuses(t *testing.T) {
 	s := &fakeScheduler{gangs: []ganginfo.Status{
 		{Record: gang.Record{Version: 1, ID: "sea-00000000", State: gang.Queued}},
 		{Record: gang.Record{Version: 1, ID: "lake-00000000", State: gang.Running}},
@@ -53,16 +53,16 @@ func TestHoldReleaseAndReorder(t *testing.T) {
 		response, body := call(t, c.method, url+c.path, "application/json", c.body)
 		code := ""
 		if response.StatusCode >= 400 {
-			code = detail(t, body).Code
+			code = decodeError(t, body).Code
 		}
 		if response.StatusCode != c.status || code != c.code {
 			t.Errorf("%s %s %s: %d %s, want %d %s", c.method, c.path, c.body, response.StatusCode, body, c.status, c.code)
 		}
 	}
-	if want := []string{"sea-00000000 hill-00000000 false", "sea-00000000  true", "sea-00000000  false"}; !slices.Equal(s.moved, want) {
-		t.Errorf("moved %q, want %q", s.moved, want)
+	if want := []string{"sea-00000000 hill-00000000 false", "sea-00000000  true", "sea-00000000  false"}; !slices.Equal(s.reorders, want) {
+		t.Errorf("Reorder calls (ID, before, last) = %q, want %q", s.reorders, want)
 	}
 	if s.gangs[0].Held {
-		t.Error("it was released, and is held")
+		t.Error("the gang is still held after its release")
 	}
 }

@@ -21,7 +21,7 @@ func (q tenantQueue) redact(ctx context.Context, g ganginfo.Status) (ganginfo.St
 func (q tenantQueue) redactAll(ctx context.Context, gangs []ganginfo.Status) ([]ganginfo.Status, error) {
 	referenced := make(map[gang.ID]bool)
 	for _, g := range gangs {
-		// A dry run collects the references, so that one lookup serves the whole list.
+		// This pass only collects the referenced IDs, so that one lookup serves the whole list.
 		redacted(g, func(id gang.ID) bool {
 			referenced[id] = true
 			return false
@@ -30,21 +30,21 @@ func (q tenantQueue) redactAll(ctx context.Context, gangs []ganginfo.Status) ([]
 	if len(referenced) == 0 {
 		return gangs, nil
 	}
-	owners, err := q.all.Owners(ctx, referenced)
+	owners, err := q.scheduler.Owners(ctx, referenced)
 	if err != nil {
 		return nil, err
 	}
 	hidden := func(id gang.ID) bool { return owners[id] != q.tenant }
-	return viewAll(gangs, func(g ganginfo.Status) ganginfo.Status { return redacted(g, hidden) }), nil
+	return convertAll(gangs, func(g ganginfo.Status) ganginfo.Status { return redacted(g, hidden) }), nil
 }
 
-// redacted returns a copy of g without the hidden gangs.
+// redacted returns a copy of g without its references to hidden gangs.
 func redacted(g ganginfo.Status, hidden func(gang.ID) bool) ganginfo.Status {
 	if g.Wait != nil {
 		wait := g.Wait.Redacted(hidden)
 		g.SetWait(&wait)
 	}
-	g.Attempts = slices.Clone(g.Attempts) // shared with the coordinator
+	g.Attempts = slices.Clone(g.Attempts) // the original is shared with the coordinator
 	for i := range g.Attempts {
 		a := &g.Attempts[i]
 		if a.For != "" && hidden(a.For) {

@@ -11,12 +11,12 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-func TestTenantsSeeNoOtherTenantsGangs(t *testing.T) {
+func TestRedact_HidesOtherTenantsGangs(t *testing.T) {
 	a := newSecuredAgent(t)
 	stored := &a.gangs[0]
-	stored.SetWait(&ganginfo.WaitReason{Code: client.WaitVictims, BlockedBy: theirs, Victims: []gang.ID{theirs, ours, missing},
-		Blocker: ganginfo.Blocker{ID: theirs, Protection: ganginfo.ProtectedMinRun, ForMillis: 3_600_000}})
-	stored.Attempts = []gang.Attempt{{N: 1, For: missing}, {N: 2, For: theirs}, {N: 3, For: ours}}
+	stored.SetWait(&ganginfo.WaitReason{Code: client.WaitVictims, BlockedBy: theirGang, Victims: []gang.ID{theirGang, ourGang, missingGang},
+		Blocker: ganginfo.Blocker{ID: theirGang, Protection: ganginfo.ProtectedMinRun, ForMillis: 3_600_000}})
+	stored.Attempts = []gang.Attempt{{N: 1, For: missingGang}, {N: 2, For: theirGang}, {N: 3, For: ourGang}}
 	original := gang.Encode(stored)
 	last := *stored
 	check := func(route string, g client.Gang, err error) {
@@ -25,17 +25,17 @@ func TestTenantsSeeNoOtherTenantsGangs(t *testing.T) {
 			t.Fatalf("%s: %v", route, err)
 		}
 		body := string(gang.Encode(g))
-		if strings.Contains(body, string(theirs)) || strings.Contains(body, string(missing)) {
+		if strings.Contains(body, string(theirGang)) || strings.Contains(body, string(missingGang)) {
 			t.Errorf("%s reveals another tenant's gang: %s", route, body)
 		}
-		if g.Code != client.WaitVictims || !slices.Equal(g.Wait.Victims, []string{string(ours)}) || g.Attempts[2].For != string(ours) {
+		if g.Code != client.WaitVictims || !slices.Equal(g.Wait.Victims, []string{string(ourGang)}) || g.Attempts[2].For != string(ourGang) {
 			t.Errorf("%s hides the tenant's own gang: %s", route, body)
 		}
 	}
 
 	c := a.client(t, a.acme)
 	ctx := t.Context()
-	id := string(ours)
+	id := string(ourGang)
 	g, err := c.Gang(ctx, id)
 	check("get", g, err)
 	explained, err := c.Explain(ctx, id)
@@ -52,8 +52,8 @@ func TestTenantsSeeNoOtherTenantsGangs(t *testing.T) {
 	g, err = c.Wait(ctx, id)
 	check("events", g, err)
 
-	if g, err := a.client(t, a.operator).Gang(ctx, id); err != nil || g.Wait.BlockedBy != string(theirs) || g.Wait.Blocker.ID != string(theirs) || g.Attempts[1].For != string(theirs) {
-		t.Errorf("an operator gets %s, %v", gang.Encode(g), err)
+	if g, err := a.client(t, a.operator).Gang(ctx, id); err != nil || g.Wait.BlockedBy != string(theirGang) || g.Wait.Blocker.ID != string(theirGang) || g.Attempts[1].For != string(theirGang) {
+		t.Errorf("an operator got %s, %v; want the gang unredacted", gang.Encode(g), err)
 	}
 	if !bytes.Equal(gang.Encode(stored), original) {
 		t.Errorf("redaction changed the record: %s", gang.Encode(stored))

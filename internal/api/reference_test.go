@@ -38,10 +38,10 @@ func TestReference_IsCurrent(t *testing.T) {
 	}
 	details := maps.Clone(routeDetails)
 	p := &referencePage{t: t, types: newSchemas()}
-	p.types.of(reflect.TypeFor[client.ErrorBody]())
+	p.types.schemaRef(reflect.TypeFor[client.ErrorBody]())
 	for _, section := range sections {
 		p.printf("\n## %s\n", section[1])
-		for _, rt := range s.table {
+		for _, rt := range s.routeTable {
 			if tagOf(rt) == section[0] && !strings.HasPrefix(rt.Path, "/v1/console/") {
 				p.route(rt)
 				delete(details, rt.ID)
@@ -155,7 +155,7 @@ func (p *referencePage) body(body any) string {
 	case rest.File:
 		return codeList(body)
 	}
-	return typeName(p.types.of(reflect.TypeOf(body)))
+	return typeName(p.types.schemaRef(reflect.TypeOf(body)))
 }
 
 func typeName(s *jsonschema.Schema) string {

@@ -47,7 +47,7 @@ func (s *Server) registryRoutes() []rest.Route {
 		{Method: "GET", Path: "/v1/registry/models", Serve: a.list, Access: rest.Readers, ID: "listRegistry",
 			Summary:   "List pushed models and imported images",
 			Responses: rest.Responses{200: client.Registry{}}},
-		{Method: "GET", Path: "/v1/registry/models/{name}", Serve: a.status, Access: rest.Viewers, ID: "getRegistryModel",
+		{Method: "GET", Path: "/v1/registry/models/{name}", Serve: a.getStatus, Access: rest.Viewers, ID: "getRegistryModel",
 			Summary:   "Get a model's versions, downloads and rollout",
 			Responses: rest.Responses{200: client.RegistryModel{}}, Errors: []int{404, 422}},
 		{Method: "DELETE", Path: "/v1/registry/models/{name}", Serve: a.remove, Access: rest.Operators, ID: "removeModel",
@@ -74,7 +74,7 @@ func (s *Server) registryRoutes() []rest.Route {
 		{Method: "POST", Path: "/v1/registry/images", Serve: a.pull, Access: rest.Operators, ID: "pullImage",
 			Summary: "Import a container image; repeat while the error code is converting",
 			Request: client.PullRequest{}, Responses: rest.Responses{200: client.RegistryModel{}}, Errors: []int{400, 422}},
-		{Method: "GET", Path: "/v1/registry/pieces/{sha256}", Serve: a.piece, Access: rest.Operators, Mode: rest.Local, ID: "getPiece",
+		{Method: "GET", Path: "/v1/registry/pieces/{sha256}", Serve: a.getPiece, Access: rest.Operators, Mode: rest.Local, ID: "getPiece",
 			Summary:   "Get the size of a stored piece",
 			Responses: rest.Responses{200: client.Piece{}}, Errors: []int{404}},
 		{Method: "PUT", Path: "/v1/registry/pieces/{sha256}", Serve: limitConcurrency(maxPieceUploads, a.putPiece), Access: rest.Operators, Mode: rest.Local, ID: "putPiece",
@@ -83,7 +83,7 @@ func (s *Server) registryRoutes() []rest.Route {
 	}
 }
 
-// registryProblem returns nil for errors that are not the registry's.
+// registryProblem returns the response to an error of the model registry, or nil for any other error.
 func registryProblem(err error) *rest.Problem {
 	var progress catalog.Import
 	switch {
@@ -101,7 +101,7 @@ func registryProblem(err error) *rest.Problem {
 	return nil
 }
 
-func (a registryAPI) piece(w http.ResponseWriter, r *http.Request) error {
+func (a registryAPI) getPiece(w http.ResponseWriter, r *http.Request) error {
 	size, err := a.models.PieceSize(r.Context(), r.PathValue("sha256"))
 	if err == nil {
 		rest.WriteJSON(w, http.StatusOK, client.Piece{Bytes: size})
@@ -128,7 +128,7 @@ func (a registryAPI) publish(w http.ResponseWriter, r *http.Request) error {
 	if err := rest.ReadJSON(r, &body, `{"files": [{"path": PATH, "bytes": N, "pieces": [SHA256]}]}`); err != nil {
 		return err
 	}
-	files := viewAll(body.Files, func(f client.ManifestFile) weights.File {
+	files := convertAll(body.Files, func(f client.ManifestFile) weights.File {
 		return weights.File{Path: f.Path, Bytes: f.Bytes, Pieces: f.Pieces}
 	})
 	v, err := a.models.Publish(r.Context(), r.PathValue("name"), body.Source, files)
@@ -142,30 +142,30 @@ func (a registryAPI) publish(w http.ResponseWriter, r *http.Request) error {
 
 func (a registryAPI) list(w http.ResponseWriter, r *http.Request) error {
 	models, err := a.models.List(r.Context())
-	models = slices.DeleteFunc(models, func(m catalog.Model) bool { return hiddenFrom(rest.InfoOf(r).Caller, m) })
+	models = slices.DeleteFunc(models, func(m catalog.Model) bool { return isHiddenFrom(rest.InfoOf(r).Caller, m) })
 	if err == nil {
-		rest.WriteJSON(w, http.StatusOK, client.Registry{Models: append([]client.RegistryModel{}, viewAll(models, registryModelView)...), Imports: a.imports(r)})
+		rest.WriteJSON(w, http.StatusOK, client.Registry{Models: append([]client.RegistryModel{}, convertAll(models, registryModelView)...), Imports: a.visibleImports(r)})
 	}
 	return err
 }
 
-// imports returns the imports that the caller may see.
-func (a registryAPI) imports(r *http.Request) (visible []client.ImageImport) {
+// visibleImports returns the image imports that the caller may see.
+func (a registryAPI) visibleImports(r *http.Request) (visible []client.ImageImport) {
 	for _, i := range a.models.Imports() {
-		if !hiddenFrom(rest.InfoOf(r).Caller, catalog.Model{Name: i.Name}) {
+		if !isHiddenFrom(rest.InfoOf(r).Caller, catalog.Model{Name: i.Name}) {
 			visible = append(visible, client.ImageImport(i))
 		}
 	}
 	return visible
 }
 
-// hiddenFrom reports whether m is a tenant's image, and the caller neither that tenant nor an operator.
-func hiddenFrom(caller auth.Token, m catalog.Model) bool {
+// isHiddenFrom reports whether m is a tenant's image that the caller may not see. Only that tenant and operators may see it.
+func isHiddenFrom(caller auth.Token, m catalog.Model) bool {
 	return m.Owner() != "" && (caller.Role == auth.Viewer || caller.Role == auth.Tenant && caller.Tenant != m.Owner())
 }
 
-func (a registryAPI) status(w http.ResponseWriter, r *http.Request) error {
-	if name := r.PathValue("name"); hiddenFrom(rest.InfoOf(r).Caller, catalog.Model{Name: name}) {
+func (a registryAPI) getStatus(w http.ResponseWriter, r *http.Request) error {
+	if name := r.PathValue("name"); isHiddenFrom(rest.InfoOf(r).Caller, catalog.Model{Name: name}) {
 		return fmt.Errorf("model %.300q is %w", name, catalog.ErrNotFound)
 	}
 	status, err := a.models.Status(r.Context(), r.PathValue("name"))
@@ -175,12 +175,13 @@ func (a registryAPI) status(w http.ResponseWriter, r *http.Request) error {
 	return err
 }
 
-// changed responds to a change with the model's status.
-func (a registryAPI) changed(w http.ResponseWriter, r *http.Request, err error) error {
+// respondWithStatus responds to a change of a model. It returns err if the change failed, and otherwise sends the
+// model's status.
+func (a registryAPI) respondWithStatus(w http.ResponseWriter, r *http.Request, err error) error {
 	if err != nil {
 		return err
 	}
-	if err := a.status(w, r); err != nil {
+	if err := a.getStatus(w, r); err != nil {
 		// A 503 would make the client repeat the change, and so roll back twice.
 		return &rest.Problem{Status: http.StatusBadGateway, Code: client.CodeNotLeading, Cause: err, Message: "the change was applied, but the model's status is unavailable"}
 	}
@@ -199,7 +200,7 @@ func (a registryAPI) prefetch(w http.ResponseWriter, r *http.Request) error {
 	if err := rest.ReadJSON(r, &body, `an object with optional "version", and "nodes" or "count"`); err != nil {
 		return err
 	}
-	return a.changed(w, r, a.models.Prefetch(r.Context(), r.PathValue("name"), body.Version, body.Nodes, body.Count))
+	return a.respondWithStatus(w, r, a.models.Prefetch(r.Context(), r.PathValue("name"), body.Version, body.Nodes, body.Count))
 }
 
 func (a registryAPI) rollOut(w http.ResponseWriter, r *http.Request) error {
@@ -207,7 +208,7 @@ func (a registryAPI) rollOut(w http.ResponseWriter, r *http.Request) error {
 	if err := rest.ReadJSON(r, &body, `{"version": DIGEST, "percent": N}`); err != nil {
 		return err
 	}
-	return a.changed(w, r, a.models.StartRollout(r.Context(), r.PathValue("name"), catalog.Rollout{
+	return a.respondWithStatus(w, r, a.models.StartRollout(r.Context(), r.PathValue("name"), catalog.Rollout{
 		Digest: body.Version, Percent: body.Percent, Nodes: body.Nodes,
 		Warm: catalog.Lanes{Count: body.WarmLanes, Template: body.Template, GPUs: body.LaneGPUs},
 	}))
@@ -218,11 +219,11 @@ func (a registryAPI) promote(w http.ResponseWriter, r *http.Request) error {
 	if err := rest.ReadJSON(r, &body, `{} or {"version": DIGEST}`); err != nil {
 		return err
 	}
-	return a.changed(w, r, a.models.Promote(r.Context(), r.PathValue("name"), body.Version))
+	return a.respondWithStatus(w, r, a.models.Promote(r.Context(), r.PathValue("name"), body.Version))
 }
 
 func (a registryAPI) rollBack(w http.ResponseWriter, r *http.Request) error {
-	return a.changed(w, r, a.models.RollBack(r.Context(), r.PathValue("name")))
+	return a.respondWithStatus(w, r, a.models.RollBack(r.Context(), r.PathValue("name")))
 }
 
 func (a registryAPI) pull(w http.ResponseWriter, r *http.Request) error {
@@ -231,5 +232,5 @@ func (a registryAPI) pull(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	r.SetPathValue("name", catalog.ImagePrefix+body.Image)
-	return a.changed(w, r, a.models.Pull(r.Context(), body.Image))
+	return a.respondWithStatus(w, r, a.models.Pull(r.Context(), body.Image))
 }

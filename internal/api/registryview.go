@@ -7,7 +7,7 @@ import (
 )
 
 func registryModelView(m catalog.Model) client.RegistryModel {
-	out := client.RegistryModel{Name: m.Name, Current: m.Current, Previous: m.Previous, Versions: viewAll(m.Versions, modelVersionView)}
+	out := client.RegistryModel{Name: m.Name, Current: m.Current, Previous: m.Previous, Versions: convertAll(m.Versions, modelVersionView)}
 	if r := m.Rollout; r.Active() {
 		out.Rollout = &client.Rollout{Phase: string(r.Phase), RolloutRequest: client.RolloutRequest{
 			Version: r.Digest, Percent: r.Percent, Nodes: r.Nodes, WarmLanes: r.Warm.Count, Template: r.Warm.Template, LaneGPUs: r.Warm.GPUs,
@@ -22,7 +22,7 @@ func registryStatusView(s catalog.Status) client.RegistryModel {
 		out.Rollout.Waiting = s.Waiting
 	}
 	for i, u := range s.Usage {
-		out.Versions[i].Usage = &client.VersionUsage{Gangs: u.Gangs, Videos: u.Videos, Lanes: u.Lanes, Parked: u.Parked, Nodes: viewAll(u.Nodes, versionCopyView)}
+		out.Versions[i].Usage = &client.VersionUsage{Gangs: u.Gangs, Videos: u.Videos, Lanes: u.Lanes, Parked: u.Parked, Nodes: convertAll(u.Nodes, versionCopyView)}
 	}
 	return out
 }

@@ -25,11 +25,11 @@ func (fakeReports) Usage(_ context.Context, q ganginfo.UsageQuery) (out ganginfo
 }
 
 func (fakeReports) Plan(context.Context, []gang.Spec) (client.Plan, error) {
-	return client.Plan{Gangs: []client.PlannedGang{{Victims: []client.Victim{{ID: string(ours), Tenant: "acme"}, {ID: string(theirs), Tenant: "other"}}}}}, nil
+	return client.Plan{Gangs: []client.PlannedGang{{Victims: []client.Victim{{ID: string(ourGang), Tenant: "acme"}, {ID: string(theirGang), Tenant: "other"}}}}}, nil
 }
 
 func (fakeReports) Finished(context.Context) ([]ganginfo.Status, error) {
-	return []ganginfo.Status{{Record: gang.Record{ID: ours, Tenant: "acme", RunMillis: 1}}, {Record: gang.Record{ID: theirs, Tenant: "other", RunMillis: 1}}}, nil
+	return []ganginfo.Status{{Record: gang.Record{ID: ourGang, Tenant: "acme", RunMillis: 1}}, {Record: gang.Record{ID: theirGang, Tenant: "other", RunMillis: 1}}}, nil
 }
 
 func (f fakeReports) Scan(ctx context.Context, _ func(time.Time) bool, visit func(ganginfo.Status) error) error {
@@ -37,22 +37,22 @@ func (f fakeReports) Scan(ctx context.Context, _ func(time.Time) bool, visit fun
 	return errors.Join(visit(gangs[0]), visit(gangs[1]), f.scanError)
 }
 
-func TestReportsHideOtherTenants(t *testing.T) {
+func TestReports_HideOtherTenants(t *testing.T) {
 	a := newSecuredAgentWith(t, Options{Reports: fakeReports{}, Archive: fakeReports{}})
 	for _, r := range [][3]string{{"GET", "/v1/usage/gpu"}, {"GET", "/v1/usage/trace"}, {"POST", "/v1/gangs/plan", seaJSON}} {
 		if _, body := a.call(t, a.acme, r[0], r[1], r[2]); strings.Count(body, "acme") != 1 || strings.Contains(body, "other") || strings.Contains(body, "theirs") {
-			t.Errorf("a tenant gets %s", body)
+			t.Errorf("a tenant got %s, want only its own data", body)
 		}
 		if _, body := a.call(t, a.operator, r[0], r[1], r[2]); strings.Count(body, "other") != 1 {
-			t.Errorf("an operator gets %s", body)
+			t.Errorf("an operator got %s, want the other tenant listed once", body)
 		}
 	}
 	if status, body := a.call(t, a.acme, "GET", "/v1/usage/gpu?tenant=other", ""); status != 403 {
-		t.Errorf("%d %s", status, body)
+		t.Errorf("another tenant's usage = %d %s, want 403", status, body)
 	}
 }
 
-func TestIncompleteTraceIsAnError(t *testing.T) {
+func TestTrace_IncompleteExportIsAnError(t *testing.T) {
 	a := newSecuredAgentWith(t, Options{Reports: fakeReports{}, Archive: fakeReports{errors.New("unavailable")}})
 	c, err := client.New(client.Config{Address: a.url, Token: a.operator})
 	if err != nil {

@@ -14,9 +14,9 @@ import (
 	"github.com/gangd/gangd/internal/policy"
 )
 
-// rerun submits a finished gang's specification again. It is checked as any new submission is.
-func (s *Server) rerun(w http.ResponseWriter, r *http.Request) error {
-	g, err := s.gang(r)
+// rerunGang submits a finished gang's specification again. It is validated like any new submission.
+func (s *Server) rerunGang(w http.ResponseWriter, r *http.Request) error {
+	g, err := s.requestedGang(r)
 	if err != nil {
 		return err
 	}
@@ -49,7 +49,7 @@ func rerunSpec(g ganginfo.Status, body client.RerunRequest) (gang.Spec, error) {
 	}
 	spec := updateOf(body.UpdateRequest).Apply(g.Spec.Request())
 	if g.Array != nil {
-		spec.Array = strconv.Itoa(g.Array.Index) // the element alone, with its index
+		spec.Array = strconv.Itoa(g.Array.Index) // rerun only this element, with its original index
 	}
 	if spec.Overrides != nil {
 		spec.Overrides = new(*spec.Overrides)

@@ -24,7 +24,7 @@ func TestRerun_OmitsWhatAcceptanceAdded(t *testing.T) {
 	}
 	spec, err := rerunSpec(g, client.RerunRequest{})
 	if got := gang.Canonical([]gang.Spec{spec}); err != nil || string(got) != want {
-		t.Errorf("got %s, %v", got, err)
+		t.Errorf("the rerun's spec = %s, %v; want only the fields of the original request", got, err)
 	}
 }
 
@@ -38,8 +38,8 @@ func TestRerun_UsesTheOriginalsProjectAfterItsUploadHasExpired(t *testing.T) {
 	deleted := gang.Artifact{Key: part.Key + "0", SHA256: part.SHA256}
 	for project, want := range map[gang.Artifact]int{part: 201, deleted: 422} {
 		a.gangs[0].Spec = &gang.Spec{Name: "train", Tenant: "acme", Overrides: &gang.Overrides{Project: []gang.Artifact{project}}}
-		if status, body := a.call(t, a.acme, "POST", "/v1/gangs/"+string(ours)+"/rerun", "{}"); status != want {
-			t.Errorf("with %s: %d %s", project.Key, status, body)
+		if status, body := a.call(t, a.acme, "POST", "/v1/gangs/"+string(ourGang)+"/rerun", "{}"); status != want {
+			t.Errorf("rerun with project %s = %d %s, want 201 if it is stored and 422 if not", project.Key, status, body)
 		}
 	}
 }

@@ -14,11 +14,11 @@ import (
 	"github.com/gangd/gangd/internal/timeline"
 )
 
-// router serves the route table, and answers 404 or 405 to everything else.
-func (s *Server) router() http.Handler {
+// newRouter returns the handler for the route table. It responds with 404 or 405 to all other requests.
+func (s *Server) newRouter() http.Handler {
 	mux := http.NewServeMux()
 	modes := map[rest.Mode]func(rest.Route) http.HandlerFunc{rest.Quick: s.serveQuick, rest.Stream: s.serveStream, rest.Local: s.serveLocal, rest.LeaderIfKnown: s.serveLeaderIfKnown}
-	crossOrigin := map[string]bool{} // by path, to cover OPTIONS
+	crossOrigin := map[string]bool{} // keyed by path, so that it also covers the path's OPTIONS route
 	handle := func(pattern string, rt rest.Route) {
 		serve := s.withAccessControl(rt, modes[rt.Mode](rt))
 		if crossOrigin[rt.Path] {
@@ -30,7 +30,7 @@ func (s *Server) router() http.Handler {
 		handle(pattern, rest.Route{Method: method, Path: path, Serve: serve, Access: rest.Public, Mode: rest.Local})
 	}
 	allowed := map[string][]string{}
-	for _, rt := range s.table {
+	for _, rt := range s.routeTable {
 		crossOrigin[rt.Path] = rt.CrossOrigin
 		handle(rt.Method+" "+rt.Path, rt)
 		allowed[rt.Path] = append(allowed[rt.Path], rt.Method)
@@ -69,17 +69,17 @@ func (s *Server) serveLocal(rt rest.Route) http.HandlerFunc {
 func (s *Server) serveStream(rt rest.Route) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if caller := rest.InfoOf(r).Caller; s.gate != nil {
-			open := s.streams
-			by := "token " + caller.ID
+			counter := s.streams
+			key := "token " + caller.ID
 			if videoapi.IsLink(r) {
-				open = s.linked
-				by = "signed URLs of " + r.PathValue("id")
+				counter = s.signedDownloads
+				key = "signed URLs of " + r.PathValue("id")
 			}
-			if !open.Acquire(by) {
-				s.fail(w, r, fmt.Errorf("concurrent stream limit reached for %s: %w", by, gang.ErrOverloaded))
+			if !counter.Acquire(key) {
+				s.fail(w, r, fmt.Errorf("concurrent stream limit reached for %s: %w", key, gang.ErrOverloaded))
 				return
 			}
-			defer open.Release(by)
+			defer counter.Release(key)
 			if caller.ID != "" {
 				ctx, release := s.gate.WatchToken(r.Context(), caller)
 				defer release()
@@ -88,7 +88,7 @@ func (s *Server) serveStream(rt rest.Route) http.HandlerFunc {
 		}
 		// The request has no body, and an expired read deadline would end the stream.
 		_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
-		s.onLeader(w, r, rt.Serve)
+		s.serveOnLeader(w, r, rt.Serve)
 	}
 }
 
@@ -106,12 +106,12 @@ func (s *Server) serveQuick(rt rest.Route) http.HandlerFunc {
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()
-		s.onLeader(w, r.WithContext(timeline.Begin(ctx)), rt.Serve)
+		s.serveOnLeader(w, r.WithContext(timeline.Begin(ctx)), rt.Serve)
 	}
 }
 
-// admitTenantRequest limits the tenants' requests that wait for the leader. One tenant cannot crowd out the others,
-// and all tenants together cannot crowd out an operator.
+// admitTenantRequest limits the tenants' requests that wait for the leader. Each token has a limit, so that one
+// tenant cannot starve the others. All tenants share another limit, so that they cannot starve an operator.
 func (s *Server) admitTenantRequest(caller auth.Token) error {
 	if !s.inFlightByToken.Acquire(caller.ID) {
 		return fmt.Errorf("concurrent request limit reached for token %s: %w", caller.ID, gang.ErrOverloaded)

@@ -17,7 +17,7 @@ import (
 
 const (
 	maxDeletions = 8
-	// parallelDeletions lets the deletions of one request share Consul transactions.
+	// parallelDeletions is how many deletions of one request run concurrently, so that they share Consul transactions.
 	parallelDeletions = 20
 )
 
@@ -38,7 +38,7 @@ func (s *Server) deleteGangs(w http.ResponseWriter, r *http.Request) error {
 	if err := checkIDs(body.IDs, client.MaxDeleteIDs); err != nil {
 		return err
 	}
-	visit := rest.InfoOf(r)
+	info := rest.InfoOf(r)
 	results := make([]client.DeleteResult, len(body.IDs))
 	var group errgroup.Group
 	group.SetLimit(parallelDeletions)
@@ -51,7 +51,7 @@ func (s *Server) deleteGangs(w http.ResponseWriter, r *http.Request) error {
 	err := group.Wait()
 	for _, result := range results {
 		if result.Deleted {
-			visit.Touched = append(visit.Touched, result.ID)
+			info.Touched = append(info.Touched, result.ID)
 		}
 	}
 	if err != nil {
@@ -61,7 +61,8 @@ func (s *Server) deleteGangs(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// deleteGang returns an error only if the whole request should be repeated.
+// deleteGang deletes one gang of a bulk request. A gang that is missing, in use or refused is reported in the result.
+// An error means that the whole request should be repeated.
 func (s *Server) deleteGang(ctx context.Context, id, tenant string) (client.DeleteResult, error) {
 	err := s.runs.Delete(ctx, gang.ID(id), tenant)
 	switch {
@@ -79,11 +80,12 @@ func (s *Server) deleteGang(ctx context.Context, id, tenant string) (client.Dele
 
 // confinedTenant returns the only tenant whose gangs the caller may see, or "" if it sees all.
 func (s *Server) confinedTenant(r *http.Request) string {
-	q, _ := s.queue(r).(tenantQueue)
+	q, _ := s.queueFor(r).(tenantQueue)
 	return q.tenant
 }
 
-// runsProblem attributes an error without a more specific cause to the blob store.
+// runsProblem returns the response to an error from Runs. An error without a more specific cause is attributed to the
+// blob store.
 func runsProblem(what string, err error) error {
 	if problemOf(err).Code == client.CodeInternal {
 		return storeProblem(what, err)
@@ -91,8 +93,8 @@ func runsProblem(what string, err error) error {
 	return err
 }
 
-func (s *Server) storageUsage(w http.ResponseWriter, r *http.Request) error {
-	if err := onlyParameters(r.URL.Query(), "tenant"); err != nil {
+func (s *Server) getStorageUsage(w http.ResponseWriter, r *http.Request) error {
+	if err := checkKnownParameters(r.URL.Query(), "tenant"); err != nil {
 		return err
 	}
 	q := ganginfo.UsageQuery{Filter: gang.UsageKey{Tenant: r.URL.Query().Get("tenant")}}

@@ -9,28 +9,28 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// runs has one gang for each of two tenants.
-type runs struct{}
+// fakeRuns has one gang for each of two tenants.
+type fakeRuns struct{}
 
-func (runs) Delete(_ context.Context, id gang.ID, tenant string) error {
-	owner := map[gang.ID]string{ours: "acme", theirs: "other"}[id]
+func (fakeRuns) Delete(_ context.Context, id gang.ID, tenant string) error {
+	owner := map[gang.ID]string{ourGang: "acme", theirGang: "other"}[id]
 	if owner == "" || tenant != "" && tenant != owner {
 		return fmt.Errorf("look up %s: %w", id, gang.ErrNotFound)
 	}
 	return nil
 }
 
-func (runs) StoredBytes(context.Context) (map[string]int64, error) {
+func (fakeRuns) StoredBytes(context.Context) (map[string]int64, error) {
 	return map[string]int64{"acme": 1, "other": 2}, nil
 }
 
 func TestDelete_IsConfinedToTheTenant(t *testing.T) {
 	a := newSecuredAgent(t)
-	request := fmt.Sprintf(`{"ids": [%q, %q, %q]}`, ours, theirs, missing)
+	request := fmt.Sprintf(`{"ids": [%q, %q, %q]}`, ourGang, theirGang, missingGang)
 	for token, deleted := range map[string]int{a.acme: 1, a.operator: 2} {
 		status, body := a.call(t, token, "POST", "/v1/gangs/delete", request)
 		if status != 200 || strings.Count(body, `"deleted":true`) != deleted || strings.Count(body, `"error":"no such gang"`) != 3-deleted {
-			t.Errorf("%d %s", status, body)
+			t.Errorf("response = %d %s, want only the caller's gangs deleted, and the others not found", status, body)
 		}
 	}
 }

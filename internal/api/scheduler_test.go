@@ -28,24 +28,24 @@ type fakeScheduler struct {
 	mu          sync.Mutex
 	gangs       []ganginfo.Status
 	nodes       []client.NodeStatus
-	moved       []string // the reorder requests
+	reorders    []string // each Reorder call, as "ID BEFORE LAST"; BEFORE may be empty
 	watch       chan ganginfo.Status
 	windows     []ganginfo.WindowStatus
 	quarantined []ganginfo.QuarantineStatus
 	tokens      []auth.Token
 	fail        error
 	leader      string
-	follow      bool
+	isFollower  bool
 	// If arrived and hold are set, Submit sends on arrived, and then waits until hold is closed.
-	arrived, hold chan struct{}
+	submitStarted, submitGate chan struct{}
 }
 
 func (s *fakeScheduler) Submit(_ context.Context, specs []gang.Spec) ([]ganginfo.Status, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.hold != nil {
-		s.arrived <- struct{}{}
-		<-s.hold
+	if s.submitGate != nil {
+		s.submitStarted <- struct{}{}
+		<-s.submitGate
 	}
 	if s.fail != nil {
 		return nil, s.fail
@@ -104,7 +104,7 @@ func (s *fakeScheduler) Hold(_ context.Context, id gang.ID, held bool, _ gang.Ac
 func (s *fakeScheduler) Reorder(_ context.Context, id, before gang.ID, last bool) (ganginfo.Status, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.moved = append(s.moved, fmt.Sprint(id, " ", before, " ", last))
+	s.reorders = append(s.reorders, fmt.Sprint(id, " ", before, " ", last))
 	return ganginfo.Status{Record: gang.Record{ID: id, State: gang.Queued}}, s.fail
 }
 
@@ -185,20 +185,20 @@ func (s *fakeScheduler) Ready() error { return s.fail }
 
 func (s *fakeScheduler) Waiting() error { return nil }
 
-func (s *fakeScheduler) Leader() (string, bool) { return s.leader, !s.follow }
+func (s *fakeScheduler) Leader() (string, bool) { return s.leader, !s.isFollower }
 
-// blobs is an in-memory blob store.
-type blobs map[string]string
+// fakeBlobs is an in-memory blob store.
+type fakeBlobs map[string]string
 
-func (b blobs) Open(_ context.Context, key string) (io.ReadSeekCloser, error) {
+func (b fakeBlobs) Open(_ context.Context, key string) (io.ReadSeekCloser, error) {
 	text, ok := b[key]
 	if !ok {
 		return nil, fmt.Errorf("open %s: %w", key, fs.ErrNotExist)
 	}
-	return closable{bytes.NewReader([]byte(text))}, nil
+	return nopCloser{bytes.NewReader([]byte(text))}, nil
 }
 
-// serve starts a server on loopback over s.
+// serve starts a server on loopback, backed by the fake scheduler.
 func serve(t *testing.T, s *fakeScheduler, b Blobs, adjust ...func(*Server)) *httptest.Server {
 	t.Helper()
 	server, err := New(Options{Scheduler: s, Blobs: b, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger(), Levels: []string{"spine", "leaf"}})
@@ -213,7 +213,7 @@ func serve(t *testing.T, s *fakeScheduler, b Blobs, adjust ...func(*Server)) *ht
 	return ts
 }
 
-// call sends one request, and returns the response and its body.
+// call sends one request, checks it against the OpenAPI document, and returns the response and its body.
 func call(t *testing.T, method, url, contentType, body string, headers ...string) (*http.Response, string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

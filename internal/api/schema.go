@@ -57,13 +57,13 @@ var publishedNames = map[reflect.Type]string{
 
 func schemaName(t reflect.Type) string { return cmp.Or(publishedNames[t], t.Name()) }
 
-// of returns a reference to the schema of a struct type. It builds that schema on first use.
-func (s *schemas) of(t reflect.Type) *jsonschema.Schema {
+// schemaRef returns a reference to the schema of a struct type. It builds that schema on first use.
+func (s *schemas) schemaRef(t reflect.Type) *jsonschema.Schema {
 	name := schemaName(t)
 	ref := &jsonschema.Schema{Ref: "#/components/schemas/" + name}
-	if before := s.types[name]; before != nil {
-		if before != t {
-			s.err = fmt.Errorf("%s and %s have the same name", before, t)
+	if existing := s.types[name]; existing != nil {
+		if existing != t {
+			s.err = fmt.Errorf("%s and %s have the same name", existing, t)
 		}
 		return ref
 	}
@@ -79,7 +79,7 @@ func (s *schemas) of(t reflect.Type) *jsonschema.Schema {
 		case field.Anonymous:
 			embedded = append(embedded, inner) // its fields are promoted to t
 		case inner.Kind() == reflect.Struct:
-			known[inner] = s.of(inner)
+			known[inner] = s.schemaRef(inner)
 		}
 	}
 	for _, inner := range embedded {
@@ -92,22 +92,22 @@ func (s *schemas) of(t reflect.Type) *jsonschema.Schema {
 	}
 	schema.AdditionalProperties = nil // later releases may add fields
 	for name, property := range schema.Properties {
-		schema.Properties[name] = withNull(property, slices.Contains(schema.Required, name))
+		schema.Properties[name] = restrictNull(property, slices.Contains(schema.Required, name))
 	}
 	addRules(t, schema)
 	s.components[name] = schema
 	return ref
 }
 
-// withNull allows null only for a required pointer field. An optional field is omitted instead, and a list is never null.
-func withNull(p *jsonschema.Schema, required bool) *jsonschema.Schema {
+// restrictNull allows null only for a required pointer field. An optional field is omitted instead, and a list is never null.
+func restrictNull(p *jsonschema.Schema, required bool) *jsonschema.Schema {
 	if !slices.Contains(p.Types, "null") {
 		return p
 	}
-	rest := slices.DeleteFunc(slices.Clone(p.Types), func(t string) bool { return t == "null" })
+	nonNull := slices.DeleteFunc(slices.Clone(p.Types), func(t string) bool { return t == "null" })
 	p.Types = nil
-	if len(rest) == 1 {
-		p.Type = rest[0]
+	if len(nonNull) == 1 {
+		p.Type = nonNull[0]
 	}
 	if !required || p.Type == "array" {
 		return p
@@ -121,8 +121,8 @@ func withNull(p *jsonschema.Schema, required bool) *jsonschema.Schema {
 func (s *schemas) content(body any) object {
 	switch body := body.(type) {
 	case rest.Form:
-		out := s.json(body.Of)
-		out["multipart/form-data"] = object{"schema": s.ofForm(reflect.TypeOf(body.Of))}
+		out := s.jsonContent(body.Of)
+		out["multipart/form-data"] = object{"schema": s.formSchema(reflect.TypeOf(body.Of))}
 		return out
 	case rest.File:
 		out := make(object)
@@ -131,34 +131,34 @@ func (s *schemas) content(body any) object {
 		}
 		return out
 	case rest.Events:
-		s.of(reflect.TypeOf(body.Of))
+		s.schemaRef(reflect.TypeOf(body.Of))
 		text := fmt.Sprintf("id: 1\nevent: status\ndata: {...}\n\nThe data of a status or done event is a %s object.", schemaName(reflect.TypeOf(body.Of)))
 		return object{"text/event-stream": object{"schema": object{"type": "string", "description": text}}}
 	case client.GangRequest:
-		one := s.of(reflect.TypeOf(body))
+		single := s.schemaRef(reflect.TypeOf(body))
 		return object{
-			"application/json": object{"schema": object{"oneOf": []any{one, object{"type": "array", "items": one, "minItems": 1}}}, "example": examples[reflect.TypeOf(body)]},
+			"application/json": object{"schema": object{"oneOf": []any{single, object{"type": "array", "items": single, "minItems": 1}}}, "example": examples[reflect.TypeOf(body)]},
 			"application/hcl":  object{"schema": object{"type": "string"}},
 		}
 	}
-	return s.json(body)
+	return s.jsonContent(body)
 }
 
-func (s *schemas) json(body any) object {
+func (s *schemas) jsonContent(body any) object {
 	t := reflect.TypeOf(body)
-	media := object{"schema": s.of(t)}
-	if example, is := examples[t]; is {
+	media := object{"schema": s.schemaRef(t)}
+	if example, ok := examples[t]; ok {
 		media["example"] = example
 	}
 	return object{"application/json": media}
 }
 
-// ofForm returns the schema of a multipart form with a type's fields. In a form, the image is a file.
-func (s *schemas) ofForm(t reflect.Type) *jsonschema.Schema {
-	s.of(t)
+// formSchema returns the schema of a multipart form with a type's fields. In a form, the image is a file.
+func (s *schemas) formSchema(t reflect.Type) *jsonschema.Schema {
+	s.schemaRef(t)
 	schema := s.components[schemaName(t)]
 	if schema == nil || schema.Properties["input_reference"] == nil {
-		return s.of(t)
+		return s.schemaRef(t)
 	}
 	out := *schema
 	out.Properties = maps.Clone(schema.Properties)

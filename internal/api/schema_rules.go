@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Patterns may allow more than the handlers do, but never less.
+// These patterns may accept more than the handlers do, but must never accept less.
 const (
 	durationPattern = `^[-+]?(0|([0-9.]+(ns|us|µs|μs|ms|s|m|h|d))+)$`
 	sizePattern     = `^[0-9]+(\.[0-9]+)? ?[MGT]i?B$`
@@ -27,12 +27,12 @@ var (
 // addRules adds the limits of a request that its Go type cannot express.
 func addRules(t reflect.Type, s *jsonschema.Schema) {
 	p := s.Properties
-	between := func(field string, least, most float64) {
-		p[field].Minimum = &least
-		p[field].Maximum = &most
+	between := func(field string, minimum, maximum float64) {
+		p[field].Minimum = &minimum
+		p[field].Maximum = &maximum
 	}
 	oneOf := func(field string, values ...string) {
-		p[field].Enum = viewAll(values, func(v string) any { return v })
+		p[field].Enum = convertAll(values, func(v string) any { return v })
 	}
 	switch reflect.Zero(t).Interface().(type) {
 	case client.GangRequest:
@@ -77,27 +77,27 @@ func addRules(t reflect.Type, s *jsonschema.Schema) {
 	}
 }
 
-// closeRequests forbids unknown fields where the handlers do. Video requests stay open, and
-// so does every type that a response uses, because later releases may add fields to it.
-func (s *schemas) closeRequests(routes []rest.Route) {
+// forbidUnknownRequestFields marks the request schemas whose handlers refuse unknown fields. Video requests still
+// allow unknown fields. So does every type that a response uses, because later releases may add fields to it.
+func (s *schemas) forbidUnknownRequestFields(routes []rest.Route) {
 	for _, rt := range routes {
 		for _, body := range rt.Responses {
 			if body != nil {
 				s.content(body)
 			}
 		}
-		if form, is := rt.Request.(rest.Form); is {
+		if form, ok := rt.Request.(rest.Form); ok {
 			s.content(form)
 		}
 	}
-	open := maps.Clone(s.components)
+	extensible := maps.Clone(s.components)
 	for _, rt := range routes {
 		if rt.Request != nil {
 			s.content(rt.Request)
 		}
 	}
 	for name, schema := range s.components {
-		if open[name] == nil {
+		if extensible[name] == nil {
 			schema.AdditionalProperties = &jsonschema.Schema{Not: &jsonschema.Schema{}} // encoded as false
 		}
 	}

@@ -13,11 +13,11 @@ import (
 
 func TestRoutes_ScopedTokensReachOnlyTheirAPI(t *testing.T) {
 	videoAPI := regexp.MustCompile(`^/v1/((videos|models)(/.*)?|usage|webhooks/secret)$`)
-	a := newSecuredAgentWith(t, Options{Videos: newVideos(), Webhooks: newVideos()})
+	a := newSecuredAgentWith(t, Options{Videos: newFakeVideos(), Webhooks: newFakeVideos()})
 	for i, scope := range []auth.Scope{auth.ScopeVideos, auth.ScopeGangs} {
 		record, secret := auth.New(auth.Token{Role: auth.Tenant, Tenant: "acme", Scope: scope}, [auth.RandomBytes]byte{byte(100 + i)})
 		a.gate.Set(append(a.records, record))
-		for _, rt := range a.server.table {
+		for _, rt := range a.server.routeTable {
 			if rt.Access == rest.Public {
 				continue
 			}
@@ -32,7 +32,7 @@ func TestRoutes_ScopedTokensReachOnlyTheirAPI(t *testing.T) {
 			r.Header.Set("Authorization", "Bearer "+secret)
 			err := a.server.authorize(r, rt.Access, new(rest.RequestInfo))
 			if allowed != (err == nil) || err != nil && problemOf(err).Status != http.StatusForbidden {
-				t.Errorf("%s %s with scope %s: %v", rt.Method, rt.Path, scope, err)
+				t.Errorf("%s %s with scope %s: %v; want access within the scope, and 403 outside it", rt.Method, rt.Path, scope, err)
 			}
 		}
 	}

@@ -33,11 +33,11 @@ const (
 	// client that follows a gang holds one.
 	MaxConnections = 4096
 	// maxPerAddress limits the connections from one address. It is high, because another agent or a proxy represents
-	// many clients. maxStreams limits the streams of one token, and maxLinked the concurrent downloads of one video
-	// through signed links.
-	maxPerAddress = MaxConnections / 2
-	maxStreams    = 1024
-	maxLinked     = 128
+	// many clients. maxStreams limits the streams of one token. maxSignedDownloads limits the concurrent downloads of
+	// one video through signed URLs.
+	maxPerAddress      = MaxConnections / 2
+	maxStreams         = 1024
+	maxSignedDownloads = 128
 
 	maxHeaderBytes = 64 << 10
 	headerTimeout  = 10 * time.Second
@@ -51,16 +51,19 @@ const (
 	pingInterval  = 15 * time.Second
 )
 
-// Queue is the set of operations on gangs. Server.queue wraps it to restrict what a caller can see and change.
+// Queue is the set of operations on gangs. Server.queueFor wraps it to restrict what a caller can see and change.
 type Queue interface {
 	// Submit accepts all gangs or none, and returns once that is durable.
 	Submit(ctx context.Context, specs []gang.Spec) ([]ganginfo.Status, error)
 	Cancel(ctx context.Context, id gang.ID) (ganginfo.Status, error)
 	// SaveAndStop returns once the request is durable, which may be long before the gang stops.
 	SaveAndStop(ctx context.Context, id gang.ID, o gang.StopOptions, by gang.Actor) (ganginfo.Status, error)
-	// Hold holds or releases a pending gang, and is idempotent. Reorder moves a gang before another of its tenant and
-	// tier. If before is empty, it moves the gang to the front, or with last to the back. The errors of both wrap
-	// gang.ErrNotWaiting if the gang is not pending.
+	// Hold holds or releases a pending gang, and is idempotent.
+	//
+	// Reorder moves a gang before another gang of its tenant and tier. If before is empty, it moves the gang to the
+	// front, or to the back if last is set.
+	//
+	// The errors of both wrap gang.ErrNotWaiting if the gang is not pending.
 	Hold(ctx context.Context, id gang.ID, held bool, by gang.Actor) (ganginfo.Status, error)
 	ForceRelease(ctx context.Context, id gang.ID, by gang.Actor) (ganginfo.Status, error)
 	Reorder(ctx context.Context, id, before gang.ID, last bool) (ganginfo.Status, error)
@@ -68,13 +71,13 @@ type Queue interface {
 	Shares(ctx context.Context) (client.Shares, error)
 	Gang(ctx context.Context, id gang.ID) (ganginfo.Status, error)
 	// Gangs returns a page of the matching gangs, without their specifications. total counts all matches.
-	Gangs(ctx context.Context, want ganginfo.Selection) (gangs []ganginfo.Status, total int, err error)
+	Gangs(ctx context.Context, filter ganginfo.Selection) (gangs []ganginfo.Status, total int, err error)
 	// Watch sends the current status, and then the latest status after each change. It closes the channel after a
 	// terminal status, when ctx ends, or when this agent loses the leadership.
 	Watch(ctx context.Context, id gang.ID) (<-chan ganginfo.Status, error)
 }
 
-// Scheduler is what the API needs from the agent. problemOf maps its errors to responses, and treats an unknown error
+// Scheduler is the API's interface to the agent. problemOf maps its errors to responses, and treats an unknown error
 // as an internal one.
 type Scheduler interface {
 	Queue
@@ -86,13 +89,13 @@ type Scheduler interface {
 	// Tokens lists the valid tokens. CreateToken durably creates a token, and returns its secret, which is not
 	// stored. The error of RevokeToken wraps auth.ErrNoToken if no token has the ID.
 	Tokens(ctx context.Context) ([]auth.Token, error)
-	CreateToken(ctx context.Context, token auth.Token) (made auth.Token, secret string, err error)
+	CreateToken(ctx context.Context, token auth.Token) (created auth.Token, secret string, err error)
 	RevokeToken(ctx context.Context, id string) error
 	Nodes(ctx context.Context, only ...string) ([]client.NodeStatus, error)
 	// Pools returns the capacity plan once it is durable.
 	Pools(ctx context.Context) (client.Pools, error)
-	// Windows lists the maintenance windows by start time. PlanWindow creates or replaces the window of a name. The
-	// error of CancelWindow wraps gang.ErrNoWindow if no window has the name.
+	// Windows lists the maintenance windows, sorted by start time. PlanWindow creates a window, or replaces the one
+	// with the same name. The error of CancelWindow wraps gang.ErrNoWindow if no window has the name.
 	Windows(ctx context.Context) ([]ganginfo.WindowStatus, error)
 	PlanWindow(ctx context.Context, w gang.Window) error
 	CancelWindow(ctx context.Context, name string) error
@@ -104,7 +107,7 @@ type Scheduler interface {
 	StartQuarantine(ctx context.Context, uuid, why string) error
 	// Ready returns nil when this agent leads, or follows a known leader.
 	Ready() error
-	// Waiting returns why this agent declines to lead, or nil.
+	// Waiting returns the reason why this agent does not try to become the leader yet, or nil.
 	Waiting() error
 	// Leader returns the leader's HTTP address, or "" if that is unknown. self reports whether this agent is the leader.
 	Leader() (httpAddr string, self bool)
@@ -134,40 +137,40 @@ type Server struct {
 	log          hclog.Logger
 	levels       []string
 	doctor       Doctor
-	failing      func() client.FailingTasks
+	failingTasks func() client.FailingTasks
 	videos       *videoapi.API        // nil without the video service
 	webhooks     *videoapi.WebhookAPI // may be nil
 	metrics      *metrics
 	proxy        http.Handler
 	handler      http.Handler
-	table        []rest.Route
-	document     func() ([]byte, error) // describes the table; built on first use
+	routeTable   []rest.Route
+	document     func() ([]byte, error) // the OpenAPI document of the route table; built on first use
 	eventStreams *rest.Streams
 	// headerTimeout and bodyTimeout default to the constants of the same names. Tests shorten them.
 	headerTimeout, bodyTimeout time.Duration
 	// gate is nil if authentication is disabled, and audit is nil without an audit log.
-	gate    Gate
-	audit   Auditor
-	tls     TLS
-	streams *connlimit.Counter // open streams, by token
-	linked  *connlimit.Counter // downloads through signed links, by video
+	gate            Gate
+	audit           Auditor
+	tls             TLS
+	streams         *connlimit.Counter // counts open streams for each token
+	signedDownloads *connlimit.Counter // counts downloads through signed URLs for each video
 	// inFlight counts the tenants' requests in progress, and inFlightByToken counts them for each token.
 	inFlight, inFlightByToken *connlimit.Counter
-	// parsing limits how many bodies are parsed concurrently, because the parser needs a hundred times the size of
+	// parseSlots limits how many bodies are parsed concurrently, because the parser needs a hundred times the size of
 	// its input in memory.
-	parsing chan struct{}
+	parseSlots chan struct{}
 
 	modelRegistry registryAPI
 	reports       Reports
 	archive       Archive
-	history       History // nil limits lists and idempotency keys to Consul
+	history       History // if nil, lists and idempotency keys cover only Consul
 
 	refusals videoapi.Refusals
 
 	liveLogs LiveLogs
 
 	execs Execs
-	// Forwarding has limits of its own, so that it cannot keep exec out, or slow it down.
+	// Port forwarding has separate limits, so that its sessions cannot block or slow down exec sessions.
 	execLimits, forwardLimits *execLimits
 }
 
@@ -225,17 +228,17 @@ func New(o Options) (*Server, error) {
 		return nil, fmt.Errorf("register HTTP metrics: %w", err)
 	}
 	s := &Server{
-		scheduler: o.Scheduler,
-		blobs:     o.Blobs,
-		logs:      o.Logs,
-		uploads:   o.Uploads,
-		arrays:    o.Arrays,
-		runs:      o.Runs,
-		log:       o.Log,
-		levels:    o.Levels,
-		doctor:    o.Doctor,
-		failing:   o.Failing,
-		metrics:   m,
+		scheduler:    o.Scheduler,
+		blobs:        o.Blobs,
+		logs:         o.Logs,
+		uploads:      o.Uploads,
+		arrays:       o.Arrays,
+		runs:         o.Runs,
+		log:          o.Log,
+		levels:       o.Levels,
+		doctor:       o.Doctor,
+		failingTasks: o.Failing,
+		metrics:      m,
 
 		eventStreams: &rest.Streams{Ping: pingInterval, Closing: make(chan struct{}), Count: m.streams},
 
@@ -256,10 +259,10 @@ func New(o Options) (*Server, error) {
 		audit:           o.Audit,
 		tls:             o.TLS,
 		streams:         connlimit.New(maxStreams),
-		linked:          connlimit.New(maxLinked),
+		signedDownloads: connlimit.New(maxSignedDownloads),
 		inFlight:        connlimit.New(max(1, o.InFlight*3/4)),
 		inFlightByToken: connlimit.New(max(1, o.InFlight/4)),
-		parsing:         make(chan struct{}, runtime.GOMAXPROCS(0)),
+		parseSlots:      make(chan struct{}, runtime.GOMAXPROCS(0)),
 	}
 	if o.Videos != nil {
 		s.videos = videoapi.New(o.Videos, s.eventStreams, o.Log)
@@ -268,10 +271,10 @@ func New(o Options) (*Server, error) {
 		s.webhooks = videoapi.NewWebhookAPI(o.Webhooks, o.Videos != nil)
 	}
 	s.proxy = s.newProxy()
-	exposition := promhttp.HandlerFor(o.Registry, promhttp.HandlerOpts{ErrorLog: o.Log.StandardLogger(nil), Timeout: requestTimeout})
-	s.table = s.routes(exposition, o.Page)
-	s.handler = s.withRequestContext(s.router())
-	s.document = sync.OnceValues(func() ([]byte, error) { return document(s.table) })
+	metricsHandler := promhttp.HandlerFor(o.Registry, promhttp.HandlerOpts{ErrorLog: o.Log.StandardLogger(nil), Timeout: requestTimeout})
+	s.routeTable = s.routes(metricsHandler, o.Page)
+	s.handler = s.withRequestContext(s.newRouter())
+	s.document = sync.OnceValues(func() ([]byte, error) { return buildDocument(s.routeTable) })
 	return s, nil
 }
 

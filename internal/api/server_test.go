@@ -36,7 +36,7 @@ func seaIn(state gang.State) ganginfo.Status {
 	return ganginfo.Status{Record: gang.Record{Version: 1, ID: sea, State: state, GPUs: 16}}
 }
 
-func TestSubmit(t *testing.T) {
+func TestSubmit_AcceptsHCLAndJSON(t *testing.T) {
 	for _, c := range []struct {
 		name, contentType, body string
 		status, gangs           int
@@ -47,7 +47,7 @@ func TestSubmit(t *testing.T) {
 		{"JSON array", "application/json", "[" + seaJSON + "," + seaJSON + "]", 201, 2},
 		{"no type", "", seaJSON, 415, 0},
 		{"form", "application/x-www-form-urlencoded", seaJSON, 415, 0},
-		{"HCL called JSON", "application/json", seaHCL, 400, 0},
+		{"HCL sent as JSON", "application/json", seaHCL, 400, 0},
 		{"second of two invalid", "application/json", "[" + seaJSON + `,{"name": "lake", "template": "ddim", "gpus": 0}]`, 400, 0},
 		{"too large", "application/json", `{"name": "` + strings.Repeat("x", config.MaxFileBytes) + `"}`, 413, 0},
 	} {
@@ -67,7 +67,7 @@ func TestSubmit(t *testing.T) {
 	}
 }
 
-// A request does not wait long for a parser slot. It is told to retry, which costs the server nothing.
+// A request does not wait long for a parser slot. It gets a 429 with Retry-After, which costs the server nothing.
 func TestSubmit_TimesOutWaitingForTheParser(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, err := New(Options{Scheduler: &fakeScheduler{}, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger()})
@@ -75,26 +75,26 @@ func TestSubmit_TimesOutWaitingForTheParser(t *testing.T) {
 			t.Fatal(err)
 		}
 		submit := func() (*httptest.ResponseRecorder, time.Duration) {
-			began := time.Now()
+			start := time.Now()
 			response := httptest.NewRecorder()
 			r := httptest.NewRequestWithContext(t.Context(), "POST", "/v1/gangs", strings.NewReader(seaJSON))
 			r.Header.Set("Content-Type", "application/json")
 			s.Handler().ServeHTTP(response, r)
-			return response, time.Since(began)
+			return response, time.Since(start)
 		}
-		s.parsing = make(chan struct{}, 1)
-		s.parsing <- struct{}{}
-		if response, after := submit(); response.Code != 429 || response.Header().Get("Retry-After") == "" || after != parseWaitTimeout {
-			t.Errorf("after %s it is told %d", after, response.Code)
+		s.parseSlots = make(chan struct{}, 1)
+		s.parseSlots <- struct{}{}
+		if response, elapsed := submit(); response.Code != 429 || response.Header().Get("Retry-After") == "" || elapsed != parseWaitTimeout {
+			t.Errorf("with no free slot: responded after %s with %d, want 429 after parseWaitTimeout", elapsed, response.Code)
 		}
-		time.AfterFunc(parseWaitTimeout/2, func() { <-s.parsing })
-		if response, after := submit(); response.Code != 201 || after != parseWaitTimeout/2 {
-			t.Errorf("after %s it is told %d", after, response.Code)
+		time.AfterFunc(parseWaitTimeout/2, func() { <-s.parseSlots })
+		if response, elapsed := submit(); response.Code != 201 || elapsed != parseWaitTimeout/2 {
+			t.Errorf("with a slot freed halfway: responded after %s with %d, want 201 at that time", elapsed, response.Code)
 		}
 	})
 }
 
-func TestErrors(t *testing.T) {
+func TestErrors_MapToStatusAndRetryHeaders(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		fail   error
@@ -116,15 +116,15 @@ func TestErrors(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			s := &fakeScheduler{fail: c.fail}
 			response, body := call(t, "POST", serve(t, s, nil).URL+"/v1/gangs/"+string(sea)+"/reorder", "application/json", `{"to": "first"}`)
-			got := detail(t, body)
+			got := decodeError(t, body)
 			if response.StatusCode != c.status || got.Code != c.code || !strings.Contains(got.Message, c.text) {
 				t.Errorf("got %d %s", response.StatusCode, body)
 			}
 			if retry := response.Header.Get("Retry-After") != ""; retry != c.retry || retry == (response.Header.Get("X-Should-Retry") == "false") {
-				t.Errorf("headers %v", response.Header)
+				t.Errorf("wrong Retry-After or X-Should-Retry in headers %v", response.Header)
 			}
 			if strings.Contains(body, "secret") {
-				t.Error("an internal error is told to the client")
+				t.Error("the response reveals an internal error's text")
 			}
 		})
 	}
@@ -135,26 +135,26 @@ func TestSubmit_ReturnsTheParsersMessage(t *testing.T) {
 	src := strings.Replace(seaHCL, "16", "-1", 1)
 	_, want := config.ParseGangs("request", []byte(src))
 	response, body := call(t, "POST", serve(t, &fakeScheduler{}, nil).URL+"/v1/gangs", "application/hcl", src)
-	got := detail(t, body)
+	got := decodeError(t, body)
 	if response.StatusCode != 400 || got.Message != want.Error() || got.Param == nil || *got.Param != "gpus" || got.Type != "invalid_request_error" {
 		t.Errorf("got %d %s\nwant %v", response.StatusCode, body, want)
 	}
 }
 
 // A program can find the invalid gang and attribute without parsing the message.
-func TestARefusalNamesGangAndAttribute(t *testing.T) {
-	unplaced := strings.Replace(seaHCL, "16", "5000", 1)
+func TestSubmit_RefusalNamesGangAndAttribute(t *testing.T) {
+	tooManyGPUs := strings.Replace(seaHCL, "16", "5000", 1)
 	for _, c := range []struct {
 		src               string
 		fail              error
 		gang, param, text string
 	}{
 		{seaHCL, gang.NameRefused("sea", gang.RefuseField("gpus", "64 are too many")), "sea", "gpus", `gang "sea": gpus: 64 are too many`},
-		{unplaced, nil, "", "gpus", "gpus: 5000 is not between"},
+		{tooManyGPUs, nil, "", "gpus", "gpus: 5000 is not between"},
 		{seaHCL, gang.Refuse("too many gangs"), "", "", "too many gangs"},
 	} {
 		response, body := call(t, "POST", serve(t, &fakeScheduler{fail: c.fail}, nil).URL+"/v1/gangs", "application/hcl", c.src)
-		got := detail(t, body)
+		got := decodeError(t, body)
 		param := ""
 		if got.Param != nil {
 			param = *got.Param
@@ -167,21 +167,22 @@ func TestARefusalNamesGangAndAttribute(t *testing.T) {
 
 func TestList_UnknownStateListsTheValidOnes(t *testing.T) {
 	response, body := call(t, "GET", serve(t, &fakeScheduler{}, nil).URL+"/v1/gangs?state=foo", "", "")
-	if got := detail(t, body); response.StatusCode != 400 || got.Code != client.CodeInvalidParameter || !strings.Contains(got.Message, "queued, reserved, launching") {
+	if got := decodeError(t, body); response.StatusCode != 400 || got.Code != client.CodeInvalidParameter || !strings.Contains(got.Message, "queued, reserved, launching") {
 		t.Errorf("got %d %s", response.StatusCode, body)
 	}
 }
 
-func detail(t *testing.T, body string) client.ErrorDetail {
+// decodeError decodes an error response, and fails the test if the body is not one.
+func decodeError(t *testing.T, body string) client.ErrorDetail {
 	t.Helper()
 	var got client.ErrorBody
 	if err := json.Unmarshal([]byte(body), &got); err != nil || got.Error.Message == "" {
-		t.Fatalf("%v: not an error: %q", err, body)
+		t.Fatalf("%v: the body is not an error response: %q", err, body)
 	}
 	return got.Error
 }
 
-func TestPathsAndMethods(t *testing.T) {
+func TestRouter_ChecksPathsAndMethods(t *testing.T) {
 	url := serve(t, &fakeScheduler{gangs: []ganginfo.Status{seaIn(gang.Running)}}, nil).URL
 	for _, c := range []struct {
 		method, path string
@@ -212,12 +213,12 @@ func TestPathsAndMethods(t *testing.T) {
 			t.Errorf("%s %s: got %d, Allow %q, want %d, %q: %s", c.method, c.path, response.StatusCode, response.Header.Get("Allow"), c.status, c.allow, body)
 		}
 		if c.status >= 400 {
-			detail(t, body)
+			decodeError(t, body)
 		}
 	}
 }
 
-func TestListFilters(t *testing.T) {
+func TestList_AppliesFilters(t *testing.T) {
 	s := &fakeScheduler{}
 	for i := range 6 {
 		g := ganginfo.Status{Record: gang.Record{ID: gang.ID(fmt.Sprintf("g%d-00000000", i)), Tenant: "acme", State: gang.Queued}}
@@ -252,7 +253,7 @@ func TestListFilters(t *testing.T) {
 	}
 }
 
-func TestCancel(t *testing.T) {
+func TestCancel_StatusDependsOnGangState(t *testing.T) {
 	stopping := seaIn(gang.Stopping)
 	stopping.Target = gang.Failed
 	for _, c := range []struct {
@@ -274,7 +275,7 @@ func TestCancel(t *testing.T) {
 				t.Errorf("%s, call %d: got %d, want %d: %s", c.name, i+1, response.StatusCode, want, body)
 			}
 			if want == 409 && response.Header.Get("X-Should-Retry") != "false" {
-				t.Errorf("%s: the client is not told to leave it", c.name)
+				t.Errorf("%s: the 409 lacks X-Should-Retry: false", c.name)
 			}
 		}
 	}
@@ -283,13 +284,13 @@ func TestCancel(t *testing.T) {
 func TestList_ReportsInvalidFiltersDeterministically(t *testing.T) {
 	url := serve(t, &fakeScheduler{}, nil).URL + "/v1/gangs?zone=a&owner=b&limit=1&age=c&kind=d"
 	for range 20 {
-		if response, body := call(t, "GET", url, "", ""); response.StatusCode != 400 || *detail(t, body).Param != "age" {
+		if response, body := call(t, "GET", url, "", ""); response.StatusCode != 400 || *decodeError(t, body).Param != "age" {
 			t.Fatalf("got %d %s", response.StatusCode, body)
 		}
 	}
 }
 
-func TestClusterByNode(t *testing.T) {
+func TestCluster_FiltersByNode(t *testing.T) {
 	s := &fakeScheduler{nodes: []client.NodeStatus{{ID: "1", Name: "n-1", Domains: []string{}, GPUs: []client.GPUStatus{}}, {ID: "2", Name: "n-2", Domains: []string{}, GPUs: []client.GPUStatus{}}, {ID: "3", Name: "n-3", Domains: []string{}, GPUs: []client.GPUStatus{}}}}
 	url := serve(t, s, nil).URL
 	for query, want := range map[string]int{"": 3, "?node=1&node=n-3": 2, "?node=x": 0} {
@@ -301,7 +302,7 @@ func TestClusterByNode(t *testing.T) {
 	}
 }
 
-func TestEvents(t *testing.T) {
+func TestEvents_StreamStatusProgressAndDone(t *testing.T) {
 	changes := make(chan ganginfo.Status)
 	s := &fakeScheduler{watch: changes}
 	url := serve(t, s, nil, func(s *Server) { s.eventStreams.Ping = time.Millisecond }).URL
@@ -316,10 +317,10 @@ func TestEvents(t *testing.T) {
 	}
 	defer response.Body.Close()
 	if response.Header.Get("Content-Type") != "text/event-stream" {
-		t.Fatalf("Content-Type %q", response.Header.Get("Content-Type"))
+		t.Fatalf("Content-Type = %q, want text/event-stream", response.Header.Get("Content-Type"))
 	}
 	lines := bufio.NewScanner(response.Body)
-	for lines.Scan() && lines.Text() != ": ping" { // it pings while nothing happens
+	for lines.Scan() && lines.Text() != ": ping" { // the stream sends pings while it is idle
 	}
 
 	running := seaIn(gang.Running)
@@ -349,13 +350,13 @@ func TestEvents(t *testing.T) {
 	}
 }
 
-func TestArtifact(t *testing.T) {
+func TestArtifact_SupportsRangesAndETags(t *testing.T) {
 	g := seaIn(gang.Succeeded)
 	g.Artifact = &gang.Artifact{Key: "a/video.mp4", SHA256: "abc", Bytes: 5, ContentType: "video/mp4"}
 	g.Thumbnail = &gang.Artifact{Key: "a/gone.png", SHA256: "def"}
 	none := seaIn(gang.Running)
 	none.ID = "lake-00000000"
-	url := serve(t, &fakeScheduler{gangs: []ganginfo.Status{g, none}}, blobs{"a/video.mp4": "moov!"}).URL + "/v1/gangs/"
+	url := serve(t, &fakeScheduler{gangs: []ganginfo.Status{g, none}}, fakeBlobs{"a/video.mp4": "moov!"}).URL + "/v1/gangs/"
 
 	response, body := call(t, "GET", url+"sea-00000000/artifact", "", "")
 	h := response.Header
@@ -365,38 +366,38 @@ func TestArtifact(t *testing.T) {
 	}
 	response, body = call(t, "HEAD", url+"sea-00000000/artifact", "", "")
 	if response.ContentLength != 5 || body != "" {
-		t.Errorf("HEAD: got %d bytes announced, %q", response.ContentLength, body)
+		t.Errorf("HEAD: Content-Length %d, body %q; want 5 and no body", response.ContentLength, body)
 	}
 	response, _ = call(t, "GET", url+"sea-00000000/artifact", "", "", "If-None-Match", `"x", "abc"`)
 	if response.StatusCode != 304 {
-		t.Errorf("If-None-Match: got %d", response.StatusCode)
+		t.Errorf("If-None-Match: got %d, want 304", response.StatusCode)
 	}
 	response, body = call(t, "GET", url+"sea-00000000/artifact", "", "", "Range", "bytes=2-")
 	if response.StatusCode != 206 || body != "ov!" {
-		t.Errorf("Range: got %d %q", response.StatusCode, body)
+		t.Errorf("Range: got %d %q, want 206 with the last three bytes", response.StatusCode, body)
 	}
 	for _, path := range []string{"sea-00000000/thumbnail", "lake-00000000/artifact"} {
 		response, body := call(t, "GET", url+path, "", "")
-		if response.StatusCode != 404 || detail(t, body).Code != client.CodeNoArtifact || response.Header.Get("ETag") != "" {
+		if response.StatusCode != 404 || decodeError(t, body).Code != client.CodeNoArtifact || response.Header.Get("ETag") != "" {
 			t.Errorf("%s: got %d %s", path, response.StatusCode, body)
 		}
 	}
 }
 
-func TestRequestID(t *testing.T) {
+func TestRequestID_IsKeptIfValid(t *testing.T) {
 	url := serve(t, &fakeScheduler{}, nil).URL + "/healthz"
 	if response, _ := call(t, "GET", url, "", "", "X-Request-Id", "req_7"); response.Header.Get("X-Request-Id") != "req_7" {
-		t.Errorf("the caller's ID became %q", response.Header.Get("X-Request-Id"))
+		t.Errorf("the caller's ID became %q, want it unchanged", response.Header.Get("X-Request-Id"))
 	}
 	if response, _ := call(t, "GET", url, "", "", "X-Request-Id", `a"b`); len(response.Header.Get("X-Request-Id")) != 24 {
-		t.Errorf("an unfit ID became %q", response.Header.Get("X-Request-Id"))
+		t.Errorf("an invalid ID became %q, want a generated one", response.Header.Get("X-Request-Id"))
 	}
 }
 
-func TestForwarding(t *testing.T) {
+func TestForwarding_ReachesTheLeader(t *testing.T) {
 	leading := &fakeScheduler{watch: make(chan ganginfo.Status, 1)}
 	leader := serve(t, leading, nil)
-	follower := serve(t, &fakeScheduler{follow: true, leader: leader.URL}, nil)
+	follower := serve(t, &fakeScheduler{isFollower: true, leader: leader.URL}, nil)
 
 	response, body := call(t, "POST", follower.URL+"/v1/gangs", "application/hcl", seaHCL, "X-Request-Id", "r1")
 	if response.StatusCode != 201 || len(leading.gangs) != 1 || len(response.Header.Values("X-Request-Id")) != 1 {
@@ -408,15 +409,15 @@ func TestForwarding(t *testing.T) {
 	leading.watch <- seaIn(gang.Succeeded)
 	_, body = call(t, "GET", follower.URL+"/v1/gangs/"+string(sea)+"/events", "", "")
 	if !strings.Contains(body, "event: done") {
-		t.Errorf("events through a follower: %q", body)
+		t.Errorf("events through a follower: %q, want a done event", body)
 	}
 	response, _ = call(t, "POST", follower.URL+"/v1/gangs", "application/json", strings.Repeat(" ", config.MaxFileBytes+1))
 	if response.StatusCode != 413 {
-		t.Errorf("a large body through a follower: got %d", response.StatusCode)
+		t.Errorf("a large body through a follower: got %d, want 413", response.StatusCode)
 	}
 	_, body = call(t, "GET", follower.URL+"/readyz", "", "")
 	if !strings.Contains(body, `"leading":false`) {
-		t.Errorf("a follower answers for itself: %s", body)
+		t.Errorf("the follower's /readyz = %s, want its own state", body)
 	}
 }
 
@@ -426,13 +427,13 @@ func TestForwarding_WithoutAReachableLeader(t *testing.T) {
 		t.Fatal(err)
 	}
 	gone.Close()
-	a := &fakeScheduler{follow: true}
+	a := &fakeScheduler{isFollower: true}
 	first := serve(t, a, nil)
-	second := serve(t, &fakeScheduler{follow: true, leader: first.URL}, nil)
-	for name, leader := range map[string]string{"unknown": "", "in a circle": second.URL, "itself": first.URL, "gone": gone.Addr().String()} {
+	second := serve(t, &fakeScheduler{isFollower: true, leader: first.URL}, nil)
+	for name, leader := range map[string]string{"unknown leader": "", "forwarding loop": second.URL, "forwarding to itself": first.URL, "unreachable leader": gone.Addr().String()} {
 		a.leader = leader
 		response, body := call(t, "GET", first.URL+"/v1/gangs", "", "")
-		if response.StatusCode != 503 || response.Header.Get("Retry-After") == "" || detail(t, body).Code != client.CodeNotLeading {
+		if response.StatusCode != 503 || response.Header.Get("Retry-After") == "" || decodeError(t, body).Code != client.CodeNotLeading {
 			t.Errorf("%s: got %d %s", name, response.StatusCode, body)
 		}
 	}
@@ -456,22 +457,22 @@ func TestForwarding_BrokenConnectionIsNotSafeToRetry(t *testing.T) {
 			conn.Close()
 		}
 	}()
-	follower := serve(t, &fakeScheduler{follow: true, leader: l.Addr().String()}, nil)
+	follower := serve(t, &fakeScheduler{isFollower: true, leader: l.Addr().String()}, nil)
 	response, body := call(t, "POST", follower.URL+"/v1/gangs", "application/hcl", seaHCL)
-	if response.StatusCode != 502 || detail(t, body).Code != client.CodeNotLeading {
+	if response.StatusCode != 502 || decodeError(t, body).Code != client.CodeNotLeading {
 		t.Errorf("got %d %s", response.StatusCode, body)
 	}
 }
 
-func TestPanicReturns500(t *testing.T) {
+func TestHandler_PanicReturns500(t *testing.T) {
 	url := serve(t, &fakeScheduler{gangs: []ganginfo.Status{{Record: gang.Record{ID: sea, Artifact: &gang.Artifact{Key: "k"}}}}}, nil).URL
-	response, body := call(t, "GET", url+"/v1/gangs/"+string(sea)+"/artifact", "", "") // no blob store: nil
-	if response.StatusCode != 500 || detail(t, body).Code != client.CodeInternal {
+	response, body := call(t, "GET", url+"/v1/gangs/"+string(sea)+"/artifact", "", "") // the blob store is nil, so the handler panics
+	if response.StatusCode != 500 || decodeError(t, body).Code != client.CodeInternal {
 		t.Errorf("got %d %s", response.StatusCode, body)
 	}
 }
 
-func TestMetrics(t *testing.T) {
+func TestMetrics_CountRequestsByRoute(t *testing.T) {
 	url := serve(t, &fakeScheduler{}, nil).URL
 	call(t, "GET", url+"/v1/gangs/sea-00000000", "", "")
 	_, body := call(t, "GET", url+"/metrics", "", "")
@@ -483,22 +484,22 @@ func TestMetrics(t *testing.T) {
 // The doctor calls services that may never respond. It has a timeout on the leader, and also without a leader.
 func TestDoctor_HasATimeout(t *testing.T) {
 	for _, leader := range []string{"127.0.0.1:4750", ""} {
-		bounded := false
+		hasDeadline := false
 		url := serve(t, &fakeScheduler{leader: leader}, nil, func(s *Server) {
 			s.doctor = func(ctx context.Context, _ bool) (client.Report, error) {
-				_, bounded = ctx.Deadline()
+				_, hasDeadline = ctx.Deadline()
 				return client.Report{Findings: []client.Finding{}}, nil
 			}
 		}).URL
-		if response, body := call(t, "GET", url+"/v1/doctor", "", ""); response.StatusCode != http.StatusOK || !bounded {
-			t.Errorf("with the leader %q: %d %s, bounded: %v", leader, response.StatusCode, body, bounded)
+		if response, body := call(t, "GET", url+"/v1/doctor", "", ""); response.StatusCode != http.StatusOK || !hasDeadline {
+			t.Errorf("with the leader %q: %d %s, has a deadline: %v; want 200 and true", leader, response.StatusCode, body, hasDeadline)
 		}
 	}
 }
 
 // At shutdown, streams end immediately, requests in progress finish, and new requests are refused.
 func TestServe_ShutsDownGracefully(t *testing.T) {
-	s := &fakeScheduler{watch: make(chan ganginfo.Status), arrived: make(chan struct{}), hold: make(chan struct{})}
+	s := &fakeScheduler{watch: make(chan ganginfo.Status), submitStarted: make(chan struct{}), submitGate: make(chan struct{})}
 	server, err := New(Options{Scheduler: s, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger()})
 	if err != nil {
 		t.Fatal(err)
@@ -527,20 +528,20 @@ func TestServe_ShutsDownGracefully(t *testing.T) {
 		response.Body.Close()
 		submitted <- response.StatusCode
 	}()
-	<-s.arrived
+	<-s.submitStarted
 	stop()
 	if _, err := bufio.NewReader(stream.Body).ReadString(0); err == nil {
 		t.Error("the stream did not end")
 	}
-	close(s.hold)
+	close(s.submitGate)
 	if status := <-submitted; status != 201 {
-		t.Errorf("the submission in progress got %d", status)
+		t.Errorf("the submission in progress got %d, want 201", status)
 	}
 	if err := <-ended; err != nil {
 		t.Errorf("Serve: %v", err)
 	}
 	if _, err := http.Get(url); err == nil {
-		t.Error("a request after the end was answered")
+		t.Error("a request after the shutdown was served")
 	}
 }
 
@@ -549,32 +550,32 @@ func TestServe_ShutsDownGracefully(t *testing.T) {
 type strictBlobs struct{ t *testing.T }
 
 func (g strictBlobs) Open(context.Context, string) (io.ReadSeekCloser, error) {
-	return &strictObject{closable{bytes.NewReader([]byte("movie"))}, g.t}, nil
+	return &strictObject{nopCloser{bytes.NewReader([]byte("movie"))}, g.t}, nil
 }
 
 type strictObject struct {
-	closable
+	nopCloser
 	t *testing.T
 }
 
 func (m *strictObject) Read(p []byte) (int, error) {
 	if m.Len() == 0 {
-		m.t.Error("it is read beyond its end")
+		m.t.Error("the object was read past its end")
 	}
-	return m.closable.Read(p)
+	return m.nopCloser.Read(p)
 }
 
-func TestAnObjectIsReadToItsEndAndNoFurther(t *testing.T) {
+func TestArtifact_IsNotReadPastItsEnd(t *testing.T) {
 	g := seaIn(gang.Succeeded)
 	g.Artifact = &gang.Artifact{Key: "a/video.mp4", SHA256: "abc", Bytes: 5, ContentType: "video/mp4"}
 	url := serve(t, &fakeScheduler{gangs: []ganginfo.Status{g}}, strictBlobs{t}).URL
 	if _, body := call(t, "GET", url+"/v1/gangs/sea-00000000/artifact", "", ""); body != "movie" {
-		t.Errorf("it sends %q", body)
+		t.Errorf("body = %q, want the whole object", body)
 	}
 }
 
 // An agent's bare address redirects a browser to the web page, if there is one.
-func TestRootRedirectsToThePage(t *testing.T) {
+func TestRoot_RedirectsToThePage(t *testing.T) {
 	for want, page := range map[int]http.Handler{http.StatusFound: http.NotFoundHandler(), http.StatusNotFound: nil} {
 		s, err := New(Options{Scheduler: &fakeScheduler{}, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger(), Page: page})
 		if err != nil {
@@ -583,7 +584,7 @@ func TestRootRedirectsToThePage(t *testing.T) {
 		response := httptest.NewRecorder()
 		s.handler.ServeHTTP(response, httptest.NewRequest("GET", "/", nil))
 		if response.Code != want || response.Code == http.StatusFound && response.Header().Get("Location") != "/ui/" {
-			t.Errorf("with a page %t: %d to %q", page != nil, response.Code, response.Header().Get("Location"))
+			t.Errorf("with a page %t: status %d, Location %q; want a redirect to /ui/ exactly if there is a page", page != nil, response.Code, response.Header().Get("Location"))
 		}
 	}
 }

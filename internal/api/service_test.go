@@ -14,10 +14,10 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// videos is an in-memory video service with a real catalog. Its videos change only when a test changes them.
-type videos struct {
+// fakeVideos is an in-memory video service with a real catalog. Its videos change only when a test changes them.
+type fakeVideos struct {
 	mu          sync.Mutex
-	all         []video.View     // the oldest first
+	all         []video.View     // oldest first
 	fail        error            // returned by the next Create
 	lastRequest video.Submission // the last request
 	catalog     *video.Catalog   // replaces the default
@@ -27,26 +27,26 @@ type videos struct {
 	deliveries  []video.Delivery
 	serving     video.Serving
 	presign     func(context.Context, gang.Artifact, string, time.Time) (string, time.Time, error)
-	wait        video.Wait // of every awaited video, and of previews
+	wait        video.Wait // returned for every unfinished video, and for previews
 	waitCalls   int        // calls of Waits
 }
 
-const seal = gang.SealKey("0123456789abcdef")
+const sealKey = gang.SealKey("0123456789abcdef")
 
-func newVideos() *videos {
-	return &videos{files: map[string]string{"v": "a movie", "t": "a picture", "i": pixel}, changed: make(chan struct{}, 1)}
+func newFakeVideos() *fakeVideos {
+	return &fakeVideos{files: map[string]string{"v": "a movie", "t": "a picture", "i": fakePNG}, changed: make(chan struct{}, 1)}
 }
 
-// pixel has the signature of a PNG file.
-const pixel = "\x89PNG\r\n\x1a\n and so on"
+// fakePNG starts with the signature of a PNG file.
+const fakePNG = "\x89PNG\r\n\x1a\n and so on"
 
-// ImageSize reads a size that follows the pixel, as in pixel + "720x1280".
-func (s *videos) ImageSize(content []byte) video.Size {
-	size, _ := video.ParseSize(string(bytes.TrimPrefix(content, []byte(pixel))))
+// ImageSize reads a size that follows fakePNG, as in fakePNG + "720x1280".
+func (s *fakeVideos) ImageSize(content []byte) video.Size {
+	size, _ := video.ParseSize(string(bytes.TrimPrefix(content, []byte(fakePNG))))
 	return size
 }
 
-func (s *videos) Catalog() *video.Catalog {
+func (s *fakeVideos) Catalog() *video.Catalog {
 	if s.catalog != nil {
 		return s.catalog
 	}
@@ -60,52 +60,52 @@ func (s *videos) Catalog() *video.Catalog {
 	}
 }
 
-func (s *videos) Estimate(_ context.Context, _ string, r *video.Request) (*video.Plan, error) {
+func (s *fakeVideos) Estimate(_ context.Context, _ string, r *video.Request) (*video.Plan, error) {
 	return s.Catalog().Plan(r)
 }
-func (s *videos) Currency() string { return "USD" }
+func (s *fakeVideos) Currency() string { return "USD" }
 
-func (s *videos) Create(_ context.Context, ask video.Submission) (video.View, video.Receipt, error) {
+func (s *fakeVideos) Create(_ context.Context, sub video.Submission) (video.View, video.Receipt, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.lastRequest = ask
-	if len(ask.Image) > 0 {
-		ask.Request.Image = &gang.Artifact{Key: "i", ContentType: ask.ImageType}
+	s.lastRequest = sub
+	if len(sub.Image) > 0 {
+		sub.Request.Image = &gang.Artifact{Key: "i", ContentType: sub.ImageType}
 	}
-	ask.Request.Images = ask.WithImages().Images
-	for name, a := range ask.Request.Images {
+	sub.Request.Images = sub.WithImages().Images
+	for name, a := range sub.Request.Images {
 		a.Key = name
-		s.files[name] = string(ask.Images[name].Content)
-		ask.Request.Images[name] = a
+		s.files[name] = string(sub.Images[name].Content)
+		sub.Request.Images[name] = a
 	}
-	plan, err := s.Catalog().Plan(&ask.Request)
+	plan, err := s.Catalog().Plan(&sub.Request)
 	err = errors.Join(s.fail, err)
 	if err != nil {
 		return video.View{}, video.Receipt{}, err
 	}
-	key := ask.Key
+	key := sub.Key
 	if key == "" {
 		key = fmt.Sprint(len(s.all))
 	}
-	id := video.NewID(seal, ask.Tenant, key)
-	sum := ask.Request.Sum(ask.Tenant)
+	id := video.NewID(sealKey, sub.Tenant, key)
+	sum := sub.Request.Sum(sub.Tenant)
 	for _, v := range s.all {
 		switch {
 		case v.ID == id && v.Sum != sum:
 			return v, video.Receipt{}, fmt.Errorf("ask for a video: %w", video.ErrKeyTaken)
-		case v.ID == id || ask.Retry && v.Sum == sum:
+		case v.ID == id || sub.Retry && v.Sum == sum:
 			return v, video.Receipt{Replayed: true}, nil
 		}
 	}
 	v := video.View{Updated: 1, Record: video.Record{
-		ID: id, State: video.Queued, Tenant: ask.Tenant, Request: ask.Request, Sum: sum, Seed: 7, Plan: *plan, Accepted: 1796085397000,
+		ID: id, State: video.Queued, Tenant: sub.Tenant, Request: sub.Request, Sum: sum, Seed: 7, Plan: *plan, Accepted: 1796085397000,
 	}}
 	s.all = append(s.all, v)
 	return v, video.Receipt{Allowance: video.Allowance{Limit: 60, Left: 59, Reset: time.Second}}, nil
 }
 
-// find calls do with the video of an ID.
-func (s *videos) find(id video.ID, do func(i int, v *video.View)) error {
+// find calls do with the video that has the ID.
+func (s *fakeVideos) find(id video.ID, do func(i int, v *video.View)) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i := slices.IndexFunc(s.all, func(v video.View) bool { return v.ID == id })
@@ -116,11 +116,11 @@ func (s *videos) find(id video.ID, do func(i int, v *video.View)) error {
 	return nil
 }
 
-func (s *videos) Video(_ context.Context, id video.ID) (out video.View, err error) {
+func (s *fakeVideos) Video(_ context.Context, id video.ID) (out video.View, err error) {
 	return out, s.find(id, func(_ int, v *video.View) { out = *v })
 }
 
-func (s *videos) Cancel(_ context.Context, id video.ID) (out video.View, before bool, err error) {
+func (s *fakeVideos) Cancel(_ context.Context, id video.ID) (out video.View, before bool, err error) {
 	err = s.find(id, func(_ int, v *video.View) {
 		before = v.Target == video.Cancelled
 		v.Target = video.Cancelled
@@ -129,11 +129,11 @@ func (s *videos) Cancel(_ context.Context, id video.ID) (out video.View, before 
 	return out, before, err
 }
 
-func (s *videos) Delete(_ context.Context, id video.ID) error {
+func (s *fakeVideos) Delete(_ context.Context, id video.ID) error {
 	return s.find(id, func(i int, _ *video.View) { s.all = slices.Delete(s.all, i, i+1) })
 }
 
-func (s *videos) List(_ context.Context, want video.ListOptions) (page video.Page, err error) {
+func (s *fakeVideos) List(_ context.Context, want video.ListOptions) (page video.Page, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	mine := slices.DeleteFunc(slices.Clone(s.all), func(v video.View) bool { return want.Tenant != "" && v.Tenant != want.Tenant })
@@ -150,9 +150,9 @@ func (s *videos) List(_ context.Context, want video.ListOptions) (page video.Pag
 	return video.Page{Videos: mine[:min(want.Limit, len(mine))], More: len(mine) > want.Limit}, nil
 }
 
-func (s *videos) Validation() video.ValidationStatus { return video.ValidationStatus{} }
+func (s *fakeVideos) Validation() video.ValidationStatus { return video.ValidationStatus{} }
 
-func (s *videos) Waits(_ context.Context, all []video.View) []video.Wait {
+func (s *fakeVideos) Waits(_ context.Context, all []video.View) []video.Wait {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.waitCalls++
@@ -165,74 +165,76 @@ func (s *videos) Waits(_ context.Context, all []video.View) []video.Wait {
 	return out
 }
 
-func (s *videos) Preview(context.Context, string, *video.Plan) video.Wait {
+func (s *fakeVideos) Preview(context.Context, string, *video.Plan) video.Wait {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.wait
 }
 
-func (s *videos) Watch(video.ID) (<-chan struct{}, func(), error) { return s.changed, func() {}, nil }
+func (s *fakeVideos) Watch(video.ID) (<-chan struct{}, func(), error) {
+	return s.changed, func() {}, nil
+}
 
-type closable struct{ *bytes.Reader }
+type nopCloser struct{ *bytes.Reader }
 
-func (closable) Close() error { return nil }
+func (nopCloser) Close() error { return nil }
 
-func (s *videos) Open(_ context.Context, a gang.Artifact) (io.ReadSeekCloser, error) {
-	text, is := s.files[a.Key]
-	if !is {
+func (s *fakeVideos) Open(_ context.Context, a gang.Artifact) (io.ReadSeekCloser, error) {
+	text, ok := s.files[a.Key]
+	if !ok {
 		return nil, fmt.Errorf("open %s: %w", a.Key, video.ErrNotFound)
 	}
-	return closable{bytes.NewReader([]byte(text))}, nil
+	return nopCloser{bytes.NewReader([]byte(text))}, nil
 }
 
-func (s *videos) SignLink(id video.ID, variant string, expires int64) (string, error) {
-	return video.SignLink(seal, id, variant, expires), nil
+func (s *fakeVideos) SignLink(id video.ID, variant string, expires int64) (string, error) {
+	return video.SignLink(sealKey, id, variant, expires), nil
 }
 
-func (s *videos) Presign(ctx context.Context, a gang.Artifact, filename string, until time.Time) (string, time.Time, error) {
+func (s *fakeVideos) Presign(ctx context.Context, a gang.Artifact, filename string, until time.Time) (string, time.Time, error) {
 	return s.presign(ctx, a, filename, until)
 }
 
-func (s *videos) Serving() video.Serving {
+func (s *fakeVideos) Serving() video.Serving {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.serving
 }
 
-func (s *videos) configure(serving video.Serving) {
+func (s *fakeVideos) configure(serving video.Serving) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.serving = serving
 }
 
-func (s *videos) Usage(_ context.Context, tenant string) (video.UsageReport, error) {
+func (s *fakeVideos) Usage(_ context.Context, tenant string) (video.UsageReport, error) {
 	return video.UsageReport{
 		Days:   []video.Usage{{Tenant: tenant, Day: video.DayOf(time.Now()), Videos: 3, Unsuccessful: 1, GPUMillis: 1500, Cost: 120_000}},
 		Limits: video.Limits{Spend: 5_000_000},
 	}, nil
 }
 
-func (s *videos) CheckURL(url string) error {
-	if url != hook {
+func (s *fakeVideos) CheckURL(url string) error {
+	if url != hookURL {
 		return errors.New("nothing is sent there")
 	}
 	return nil
 }
 
-const hook = "https://acme.example/hook"
+const hookURL = "https://acme.example/hook"
 
-func (s *videos) NewSecret() string { return fmt.Sprintf("whsec_new%d", len(s.endpoints)) }
+func (s *fakeVideos) NewSecret() string { return fmt.Sprintf("whsec_new%d", len(s.endpoints)) }
 
-func (s *videos) SecretOf(tenant string) (string, error) { return "whsec_of_" + tenant, nil }
+func (s *fakeVideos) SecretOf(tenant string) (string, error) { return "whsec_of_" + tenant, nil }
 
-func (s *videos) Register(_ context.Context, e video.Endpoint) error {
+func (s *fakeVideos) Register(_ context.Context, e video.Endpoint) error {
 	_ = s.Unregister(context.Background(), e.ID)
 	s.endpoints = append(s.endpoints, e)
 	s.deliveries = append(s.deliveries, video.Delivery{ID: "evt_1." + e.ID, Endpoint: e.ID, URL: e.URL, Video: exampleID, Type: e.SubscribedEvents()[0], Event: "evt_1", Attempts: 1, Status: 500, NextAttempt: 1796085397000})
 	return nil
 }
 
-func (s *videos) Unregister(_ context.Context, id string) error {
+func (s *fakeVideos) Unregister(_ context.Context, id string) error {
 	left := slices.DeleteFunc(slices.Clone(s.endpoints), func(e video.Endpoint) bool { return e.ID == id })
 	if len(left) == len(s.endpoints) {
 		return video.ErrNotFound
@@ -241,7 +243,7 @@ func (s *videos) Unregister(_ context.Context, id string) error {
 	return nil
 }
 
-func (s *videos) Endpoint(_ context.Context, id string) (video.Endpoint, error) {
+func (s *fakeVideos) Endpoint(_ context.Context, id string) (video.Endpoint, error) {
 	for _, e := range s.endpoints {
 		if e.ID == id {
 			return e, nil
@@ -250,7 +252,7 @@ func (s *videos) Endpoint(_ context.Context, id string) (video.Endpoint, error) 
 	return video.Endpoint{}, fmt.Errorf("look for endpoint %s: %w", id, video.ErrNotFound)
 }
 
-func (s *videos) Webhooks(_ context.Context, tenant string) (out video.WebhookList, err error) {
+func (s *fakeVideos) Webhooks(_ context.Context, tenant string) (out video.WebhookList, err error) {
 	for _, e := range s.endpoints {
 		if tenant != "" && e.Tenant != tenant {
 			continue
@@ -266,7 +268,7 @@ func (s *videos) Webhooks(_ context.Context, tenant string) (out video.WebhookLi
 	return out, nil
 }
 
-func (s *videos) delivery(id string) (video.Endpoint, error) {
+func (s *fakeVideos) delivery(id string) (video.Endpoint, error) {
 	for _, d := range s.deliveries {
 		if d.ID == id {
 			return s.Endpoint(context.Background(), d.Endpoint)
@@ -275,11 +277,11 @@ func (s *videos) delivery(id string) (video.Endpoint, error) {
 	return video.Endpoint{}, fmt.Errorf("send %s: %w", id, video.ErrNotFound)
 }
 
-func (s *videos) EndpointOfDelivery(_ context.Context, id string) (video.Endpoint, error) {
+func (s *fakeVideos) EndpointOfDelivery(_ context.Context, id string) (video.Endpoint, error) {
 	return s.delivery(id)
 }
 
-func (s *videos) Resend(_ context.Context, id string) error {
+func (s *fakeVideos) Resend(_ context.Context, id string) error {
 	e, err := s.delivery(id)
 	if err == nil && e.Disabled != "" {
 		err = fmt.Errorf("send %s again: %s: %w", id, e.Disabled, video.ErrEnded)

@@ -15,7 +15,7 @@ func sharesView(s client.Shares) client.Shares {
 	return s
 }
 
-// tenantShares returns what a tenant may see: itself, its organization's totals, and the tiers.
+// tenantShares returns the shares that a tenant may see: its own, its organization's totals, and those of the tiers.
 func tenantShares(s client.Shares, tenant string) client.Shares {
 	s.Activity = client.GPUActivity{}
 	s.Parking = nil
@@ -26,8 +26,8 @@ func tenantShares(s client.Shares, tenant string) client.Shares {
 	return s
 }
 
-func (s *Server) shares(w http.ResponseWriter, r *http.Request) error {
-	out, err := s.queue(r).Shares(r.Context())
+func (s *Server) getShares(w http.ResponseWriter, r *http.Request) error {
+	out, err := s.queueFor(r).Shares(r.Context())
 	if err != nil {
 		return err
 	}

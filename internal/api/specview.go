@@ -13,7 +13,7 @@ import (
 func specView(s gang.Spec) client.Spec {
 	var out client.Spec
 	if err := json.Unmarshal(gang.Encode(s.WithoutSecrets()), &out); err != nil {
-		// TestViewsMapEveryField shows that the types of the shared fields agree.
+		// This cannot happen: TestViews_MapEveryField checks that the types of the shared fields agree.
 		panic(fmt.Sprintf("convert a specification to its API type: %v", err))
 	}
 	out.Reuse = string(s.ReuseScope())

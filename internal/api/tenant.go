@@ -16,9 +16,9 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// queue returns the gangs that the caller may see and change. The handlers of routes that tenants can call must reach
-// gangs only through it.
-func (s *Server) queue(r *http.Request) Queue {
+// queueFor returns the queue as the request's caller may see and change it. The handlers of routes that tenants can
+// call must reach gangs only through it.
+func (s *Server) queueFor(r *http.Request) Queue {
 	switch caller := rest.InfoOf(r).Caller; caller.Role {
 	case auth.Tenant:
 		return tenantQueue{s.scheduler, caller.Tenant}
@@ -30,12 +30,12 @@ func (s *Server) queue(r *http.Request) Queue {
 
 // tenantQueue is the queue as one tenant sees it. Other tenants' gangs appear not to exist.
 type tenantQueue struct {
-	all    Scheduler
-	tenant string
+	scheduler Scheduler
+	tenant    string
 }
 
-// setOwner sets each gang's owner and default tenant. It refuses another tenant's name, and what is reserved for the
-// video service.
+// setOwner sets each gang's owner and default tenant. It refuses a tenant's gang that names another tenant or
+// specific nodes. It also refuses names and dependencies that are reserved for the video service.
 func setOwner(specs []gang.Spec, caller auth.Token, owner gang.Owner) error {
 	for i := range specs {
 		spec := &specs[i]
@@ -60,7 +60,7 @@ func setOwner(specs []gang.Spec, caller auth.Token, owner gang.Owner) error {
 
 // Submit implements Queue.
 func (q tenantQueue) Submit(ctx context.Context, specs []gang.Spec) ([]ganginfo.Status, error) {
-	accepted, err := q.all.Submit(ctx, specs)
+	accepted, err := q.scheduler.Submit(ctx, specs)
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func (q tenantQueue) Submit(ctx context.Context, specs []gang.Spec) ([]ganginfo.
 
 // Gang implements Queue.
 func (q tenantQueue) Gang(ctx context.Context, id gang.ID) (ganginfo.Status, error) {
-	g, err := q.all.Gang(ctx, id)
+	g, err := q.scheduler.Gang(ctx, id)
 	if err != nil {
 		return ganginfo.Status{}, err
 	}
@@ -93,22 +93,22 @@ func (q tenantQueue) change(ctx context.Context, id gang.ID, do func() (ganginfo
 
 // Cancel implements Queue.
 func (q tenantQueue) Cancel(ctx context.Context, id gang.ID) (ganginfo.Status, error) {
-	return q.change(ctx, id, func() (ganginfo.Status, error) { return q.all.Cancel(ctx, id) })
+	return q.change(ctx, id, func() (ganginfo.Status, error) { return q.scheduler.Cancel(ctx, id) })
 }
 
 // SaveAndStop implements Queue.
 func (q tenantQueue) SaveAndStop(ctx context.Context, id gang.ID, o gang.StopOptions, by gang.Actor) (ganginfo.Status, error) {
-	return q.change(ctx, id, func() (ganginfo.Status, error) { return q.all.SaveAndStop(ctx, id, o, by) })
+	return q.change(ctx, id, func() (ganginfo.Status, error) { return q.scheduler.SaveAndStop(ctx, id, o, by) })
 }
 
 // Hold implements Queue.
 func (q tenantQueue) Hold(ctx context.Context, id gang.ID, held bool, by gang.Actor) (ganginfo.Status, error) {
-	return q.change(ctx, id, func() (ganginfo.Status, error) { return q.all.Hold(ctx, id, held, by) })
+	return q.change(ctx, id, func() (ganginfo.Status, error) { return q.scheduler.Hold(ctx, id, held, by) })
 }
 
 // ForceRelease implements Queue.
 func (q tenantQueue) ForceRelease(ctx context.Context, id gang.ID, by gang.Actor) (ganginfo.Status, error) {
-	return q.change(ctx, id, func() (ganginfo.Status, error) { return q.all.ForceRelease(ctx, id, by) })
+	return q.change(ctx, id, func() (ganginfo.Status, error) { return q.scheduler.ForceRelease(ctx, id, by) })
 }
 
 // Reorder implements Queue.
@@ -119,17 +119,17 @@ func (q tenantQueue) Reorder(ctx context.Context, id, before gang.ID, last bool)
 				return ganginfo.Status{}, err
 			}
 		}
-		return q.all.Reorder(ctx, id, before, last)
+		return q.scheduler.Reorder(ctx, id, before, last)
 	})
 }
 
 // Gangs implements Queue.
-func (q tenantQueue) Gangs(ctx context.Context, want ganginfo.Selection) ([]ganginfo.Status, int, error) {
-	if want.Tenant != "" && want.Tenant != q.tenant {
+func (q tenantQueue) Gangs(ctx context.Context, filter ganginfo.Selection) ([]ganginfo.Status, int, error) {
+	if filter.Tenant != "" && filter.Tenant != q.tenant {
 		return []ganginfo.Status{}, 0, nil
 	}
-	want.Tenant = q.tenant
-	found, total, err := q.all.Gangs(ctx, want)
+	filter.Tenant = q.tenant
+	found, total, err := q.scheduler.Gangs(ctx, filter)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -139,7 +139,7 @@ func (q tenantQueue) Gangs(ctx context.Context, want ganginfo.Selection) ([]gang
 
 // Explain implements Queue. It shows only the size and tier of other tenants' gangs that are ahead.
 func (q tenantQueue) Explain(ctx context.Context, id gang.ID) (ganginfo.Explanation, error) {
-	out, err := q.all.Explain(ctx, id)
+	out, err := q.scheduler.Explain(ctx, id)
 	if err != nil {
 		return ganginfo.Explanation{}, err
 	}
@@ -159,7 +159,7 @@ func (q tenantQueue) Explain(ctx context.Context, id gang.ID) (ganginfo.Explanat
 
 // Shares implements Queue.
 func (q tenantQueue) Shares(ctx context.Context) (client.Shares, error) {
-	out, err := q.all.Shares(ctx)
+	out, err := q.scheduler.Shares(ctx)
 	return tenantShares(out, q.tenant), err
 }
 
@@ -168,7 +168,7 @@ func (q tenantQueue) Watch(ctx context.Context, id gang.ID) (<-chan ganginfo.Sta
 	if _, err := q.Gang(ctx, id); err != nil {
 		return nil, err
 	}
-	changes, err := q.all.Watch(ctx, id)
+	changes, err := q.scheduler.Watch(ctx, id)
 	if err != nil {
 		return nil, err
 	}

@@ -13,12 +13,12 @@ import (
 // maxTokenTTL is ten years.
 const maxTokenTTL = 87_600 * time.Hour
 
-func (s *Server) tokens(w http.ResponseWriter, r *http.Request) error {
-	all, err := s.scheduler.Tokens(r.Context())
+func (s *Server) listTokens(w http.ResponseWriter, r *http.Request) error {
+	tokens, err := s.scheduler.Tokens(r.Context())
 	if err != nil {
 		return err
 	}
-	rest.WriteJSON(w, http.StatusOK, client.Tokens{Tokens: viewAll(all, tokenView)})
+	rest.WriteJSON(w, http.StatusOK, client.Tokens{Tokens: convertAll(tokens, tokenView)})
 	return nil
 }
 
@@ -37,13 +37,13 @@ func (s *Server) createToken(w http.ResponseWriter, r *http.Request) error {
 	if err := token.Validate(); err != nil {
 		return err
 	}
-	made, secret, err := s.scheduler.CreateToken(r.Context(), token)
+	created, secret, err := s.scheduler.CreateToken(r.Context(), token)
 	if err != nil {
 		return err
 	}
-	rest.InfoOf(r).Touched = []string{made.ID}
+	rest.InfoOf(r).Touched = []string{created.ID}
 	w.Header().Set("Cache-Control", "no-store")
-	rest.WriteJSON(w, http.StatusCreated, client.CreatedToken{Token: tokenView(made), Secret: secret})
+	rest.WriteJSON(w, http.StatusCreated, client.CreatedToken{Token: tokenView(created), Secret: secret})
 	return nil
 }
 
@@ -51,5 +51,5 @@ func (s *Server) revokeToken(w http.ResponseWriter, r *http.Request) error {
 	if err := s.scheduler.RevokeToken(r.Context(), r.PathValue("id")); err != nil {
 		return err
 	}
-	return s.tokens(w, r)
+	return s.listTokens(w, r)
 }

@@ -13,21 +13,22 @@ import (
 )
 
 const (
-	// maxTraces is small because an export reads every archived gang of its days.
+	// maxTraces limits concurrent trace exports. It is small, because an export reads every archived gang in its date range.
 	maxTraces    = 4
 	traceTimeout = time.Hour
 	jsonLines    = "application/x-ndjson"
 )
 
-// Archive holds the finished gangs that have left Consul.
+// Archive holds the finished gangs that have been moved out of Consul.
 type Archive interface {
-	// Scan visits the gangs that ended in the hours that covers accepts, one at a time.
+	// Scan calls visit with one gang at a time. It selects the gangs that ended in an hour for which covers returns true.
 	Scan(ctx context.Context, covers func(hour time.Time) bool, visit func(ganginfo.Status) error) error
 }
 
-// trace reads Consul before the archive, so it cannot miss a gang that moves meanwhile.
-func (s *Server) trace(w http.ResponseWriter, r *http.Request) error {
-	q, err := usageQuery(r, traceParameters)
+// exportTrace streams the finished gangs as JSON lines. It reads Consul before the archive, so it cannot miss a gang
+// that moves to the archive meanwhile.
+func (s *Server) exportTrace(w http.ResponseWriter, r *http.Request) error {
+	q, err := parseUsageQuery(r, traceParameters)
 	if err != nil {
 		return err
 	}
@@ -43,7 +44,7 @@ func (s *Server) trace(w http.ResponseWriter, r *http.Request) error {
 	}
 	w.Header().Set("Content-Type", jsonLines)
 	w.WriteHeader(http.StatusOK)
-	_ = http.NewResponseController(w).Flush() // a forwarding agent waits only so long for the header
+	_ = http.NewResponseController(w).Flush() // a forwarding agent has a timeout for the response header
 	out := json.NewEncoder(w)
 	sent := make(map[gang.ID]bool)
 	send := func(g ganginfo.Status) error {
@@ -60,30 +61,32 @@ func (s *Server) trace(w http.ResponseWriter, r *http.Request) error {
 	}
 	if err := s.archive.Scan(ctx, q.Covers, send); err != nil {
 		s.log.Warn("trace export failed", "id", r.Header.Get(requestIDHeader), "error", err)
-		panic(http.ErrAbortHandler) // a clean end would pass for a complete trace
+		panic(http.ErrAbortHandler) // after a clean end, the client would take the trace for complete
 	}
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout)) // the last match may be long ago
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout)) // the last write may have been long ago, so its deadline may have passed
 	return nil
 }
 
-// organizationFilter accepts the charged tenants of an organization, or all tenants if it is empty.
+// organizationFilter returns a function that reports whether a tenant has been charged as a part of the organization.
+// If organization is empty, the function accepts all tenants.
 func (s *Server) organizationFilter(ctx context.Context, organization string) (func(tenant string) bool, error) {
 	if organization == "" {
 		return func(string) bool { return true }, nil
 	}
 	report, err := s.reports.Usage(ctx, ganginfo.UsageQuery{Organization: organization, ByTenant: true})
-	members := make(map[string]bool)
+	tenants := make(map[string]bool)
 	for _, row := range report.Rows {
-		members[row.Tenant] = true
+		tenants[row.Tenant] = true
 	}
-	return func(tenant string) bool { return members[tenant] }, err
+	return func(tenant string) bool { return tenants[tenant] }, err
 }
 
 func traceJob(g *ganginfo.Status, q *ganginfo.UsageQuery) (job client.TraceJob, selected bool) {
 	spec := cmp.Or(g.Spec, new(gang.Spec))
 	key := gang.UsageKey{Tenant: g.Tenant, Tier: g.Tier, Model: gang.ModelName(cmp.Or(spec.Model, g.Template))}
+	selected = g.RunMillis > 0 && !spec.Warmup && q.Matches(key) && q.Covers(time.UnixMilli(g.Times.Ended))
 	return client.TraceJob{
 		ID: string(g.ID), Accepted: g.Accepted, GPUs: g.Size(), RunMillis: g.RunMillis, EstimateMillis: spec.Estimate.Milliseconds(),
 		Tenant: key.Tenant, Tier: key.Tier, Model: key.Model,
-	}, g.RunMillis > 0 && !spec.Warmup && q.Matches(key) && q.Covers(time.UnixMilli(g.Times.Ended))
+	}, selected
 }

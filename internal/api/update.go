@@ -10,18 +10,18 @@ import (
 )
 
 func (s *Server) updateGang(w http.ResponseWriter, r *http.Request) error {
-	g, err := s.gang(r)
+	g, err := s.requestedGang(r)
 	if err != nil {
 		return err
 	}
 	if err := s.update(r, g.ID); err != nil {
 		return err
 	}
-	return s.get(w, r)
+	return s.getGang(w, r)
 }
 
 func (s *Server) updateArray(w http.ResponseWriter, r *http.Request) error {
-	elements, err := s.elements(r)
+	elements, err := s.requestedArray(r)
 	if err != nil {
 		return err
 	}

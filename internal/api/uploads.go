@@ -24,16 +24,16 @@ const (
 
 // Uploads stores files for gangs. An owner is a tenant, or empty for operators.
 type Uploads interface {
-	// Put wraps gang.ErrUploadQuota if the owner may store no more today.
+	// Put stores a file. The error wraps gang.ErrUploadQuota if the owner may store no more today.
 	Put(ctx context.Context, now time.Time, owner string, content io.Reader) (gang.Artifact, error)
-	// Available returns the files that the owner can name, by SHA-256.
+	// Available returns the files that the owner's gangs can use, keyed by SHA-256.
 	Available(ctx context.Context, now time.Time, owner string) (map[string]gang.Artifact, error)
 	// Exists reports whether the file at a key is still stored.
 	Exists(ctx context.Context, key string) (bool, error)
 }
 
-// upload needs only the blob store, so every agent serves it.
-func (s *Server) upload(w http.ResponseWriter, r *http.Request) error {
+// createUpload stores an uploaded file. It needs only the blob store, so every agent serves it.
+func (s *Server) createUpload(w http.ResponseWriter, r *http.Request) error {
 	if r.ContentLength > gang.MaxFileBytes {
 		return &http.MaxBytesError{Limit: gang.MaxFileBytes}
 	}
@@ -86,17 +86,18 @@ func (b *uploadBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// bindUploads resolves the digests in the gangs' files and projects to the uploads of owners. A file that already has
-// a key is kept. Only a rerun can have those, from its original.
+// bindUploads replaces each digest in the gangs' files and projects with the matching upload of one of the owners. A
+// file that already has a blob store key keeps it while it is stored. Only a rerun has such files, from its original
+// gang.
 func (s *Server) bindUploads(r *http.Request, specs []gang.Spec, owners []string) (err error) {
 	available := sync.OnceValues(func() (map[string]gang.Artifact, error) {
 		all := make(map[string]gang.Artifact)
 		for _, owner := range slices.Compact(owners) {
-			own, err := s.uploads.Available(r.Context(), time.Now(), owner)
+			uploads, err := s.uploads.Available(r.Context(), time.Now(), owner)
 			if err != nil {
 				return nil, err
 			}
-			maps.Copy(all, own)
+			maps.Copy(all, uploads)
 		}
 		return all, nil
 	})
@@ -106,11 +107,11 @@ func (s *Server) bindUploads(r *http.Request, specs []gang.Spec, owners []string
 		}
 		bind := func(a gang.Artifact, field, name string) (gang.Artifact, error) {
 			if a.Key != "" {
-				kept, err := s.uploads.Exists(r.Context(), a.Key)
+				exists, err := s.uploads.Exists(r.Context(), a.Key)
 				if err != nil {
 					return a, storeProblem("find an upload", err)
 				}
-				if kept {
+				if exists {
 					return a, nil
 				}
 			}

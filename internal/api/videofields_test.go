@@ -20,7 +20,8 @@ const (
 	byteOrderMark = "\ufeff"
 )
 
-// postLenient is send without the check against the OpenAPI document, which has only canonical spellings.
+// postLenient is like send for a POST, but skips the check against the OpenAPI document, which has only the canonical
+// spellings of fields.
 func postLenient[T any](t *testing.T, s *videoAgent, path, body string) (out T, response *http.Response) {
 	t.Helper()
 	r := httptest.NewRequest("POST", path, strings.NewReader(body))
@@ -40,7 +41,7 @@ func dataURL(content string) string { return client.NewImageReference([]byte(con
 
 // fileForm is a form with a prompt and an uploaded image.
 func fileForm(field string) string {
-	return strings.Replace(formOf(map[string]string{"prompt": "x", "input_reference": pixel}), "input_reference", field, 1)
+	return strings.Replace(formOf(map[string]string{"prompt": "x", "input_reference": fakePNG}), "input_reference", field, 1)
 }
 
 var equivalentRequests = []string{
@@ -54,7 +55,7 @@ var equivalentRequests = []string{
 	formOf(map[string]string{"prompt": byteOrderMark + "café", "size": "832X480", "duration": "8.0", "seed": ""}),
 }
 
-func TestSpellingsOfOneVideoRequest(t *testing.T) {
+func TestCreateVideo_AcceptsEquivalentSpellings(t *testing.T) {
 	s := newVideoAgent(t)
 	want := video.Request{Prompt: "café", Size: "832x480", Seconds: 8}
 	for _, body := range equivalentRequests {
@@ -66,30 +67,30 @@ func TestSpellingsOfOneVideoRequest(t *testing.T) {
 	for text, want := range map[string]int64{"0": 0, "-2": -2, `"42"`: 42, "9223372036854775807.0": 1<<63 - 1} {
 		postLenient[any](t, s, "/v1/videos", `{"prompt": "x", "seed": `+text+`}`)
 		if got := s.lastRequest.Request.Seed; got == nil || *got != want {
-			t.Errorf("seed %s is misread", text)
+			t.Errorf("seed %s was parsed incorrectly", text)
 		}
 	}
 }
 
-func TestWaysToSendAnImage(t *testing.T) {
+func TestCreateVideo_AcceptsEveryImageEncoding(t *testing.T) {
 	s := newVideoAgent(t)
-	largest := pixel + strings.Repeat("\xff", maxImageBytes-len(pixel))
+	largest := fakePNG + strings.Repeat("\xff", maxImageBytes-len(fakePNG))
 	for _, c := range []struct{ body, want string }{
-		{fileForm("image"), pixel},
-		{fileForm("image[]"), pixel},
-		{`{"prompt": "x", "image_url": "` + dataURL(pixel) + `"}`, pixel},
-		{`{"prompt": "x", "image_url": {"url": "` + dataURL(pixel) + `"}, "input_reference": "` + dataURL(pixel) + `"}`, pixel},
-		{`{"prompt": "x", "image": "` + base64.RawURLEncoding.EncodeToString([]byte(pixel+"\xff")) + `\n"}`, pixel + "\xff"},
+		{fileForm("image"), fakePNG},
+		{fileForm("image[]"), fakePNG},
+		{`{"prompt": "x", "image_url": "` + dataURL(fakePNG) + `"}`, fakePNG},
+		{`{"prompt": "x", "image_url": {"url": "` + dataURL(fakePNG) + `"}, "input_reference": "` + dataURL(fakePNG) + `"}`, fakePNG},
+		{`{"prompt": "x", "image": "` + base64.RawURLEncoding.EncodeToString([]byte(fakePNG+"\xff")) + `\n"}`, fakePNG + "\xff"},
 		{`{"prompt": "x", "input_reference": {"image_url": "` + dataURL(largest) + `"}}`, largest},
 		{formOf(map[string]string{"prompt": "x", "input_reference[image_url]": dataURL(largest)}), largest},
 	} {
 		if output, response := postLenient[any](t, s, "/v1/videos", c.body); response.StatusCode != http.StatusOK || string(s.lastRequest.Image) != c.want {
-			t.Errorf("%.120q: %d bytes; %v", c.body, len(s.lastRequest.Image), output)
+			t.Errorf("%.120q: the service got an image of %d bytes, want the whole image; response %v", c.body, len(s.lastRequest.Image), output)
 		}
 	}
 }
 
-func TestAmbiguousVideoRequestsNameTheCause(t *testing.T) {
+func TestCreateVideo_ExplainsAmbiguousRequests(t *testing.T) {
 	s := newVideoAgent(t)
 	with := func(fields string) string { return `{"prompt": "x", ` + fields + `}` }
 	for _, c := range []struct{ body, want string }{
@@ -102,8 +103,8 @@ func TestAmbiguousVideoRequestsNameTheCause(t *testing.T) {
 		{with(`"duration": "4m"`), "must be an integer"},
 		{with(`"seed": 18446744073709551616`), "out of range"},
 		{with(`"image": "boat.png"`), "input_reference"},
-		{with(`"image": "` + dataURL(pixel) + `", "image_url": "` + dataURL(pixel+"2") + `"`), "different images"},
-		{with(`"image": "` + dataURL(pixel+strings.Repeat(" ", maxImageBytes)) + `"`), "exceeds 10 MiB"},
+		{with(`"image": "` + dataURL(fakePNG) + `", "image_url": "` + dataURL(fakePNG+"2") + `"`), "different images"},
+		{with(`"image": "` + dataURL(fakePNG+strings.Repeat(" ", maxImageBytes)) + `"`), "exceeds 10 MiB"},
 		{with(strings.Repeat(`"a": 1,`, 1000) + `"b": 1`), "more than 256 fields"},
 		{with(`"metadata": {` + strings.Repeat(`"a": "",`, 40_000) + `"b": ""}`), "exceeds 256 KiB"},
 		{`{"prompt": " \n\u00a0\u200b"}`, "must not be empty"},
@@ -118,28 +119,28 @@ func TestAmbiguousVideoRequestsNameTheCause(t *testing.T) {
 	}
 }
 
-func TestUnknownVideoFieldsAreListed(t *testing.T) {
+func TestCreateVideo_ListsIgnoredFields(t *testing.T) {
 	s := newVideoAgent(t)
-	s.setState(t, s.mine, video.Succeeded, nil)
-	for _, path := range []string{"/v1/videos", "/v1/videos/estimate", "/v1/videos/" + string(s.mine) + "/remix"} {
+	s.setState(t, s.ourVideo, video.Succeeded, nil)
+	for _, path := range []string{"/v1/videos", "/v1/videos/estimate", "/v1/videos/" + string(s.ourVideo) + "/remix"} {
 		for _, body := range []string{`{"prompt": "x", "style": {"a": 1}}`, fileForm("style")} {
 			if v, response := postLenient[client.Video](t, s, path, body); !slices.Equal(v.IgnoredFields, []string{"style"}) {
-				t.Errorf("%s: %s, ignored %v", path, response.Status, v.IgnoredFields)
+				t.Errorf("%s: %s, ignored %v; want [style]", path, response.Status, v.IgnoredFields)
 			}
 		}
 	}
 }
 
-func TestUnimplementedSDKRoutesSaySo(t *testing.T) {
+func TestSDKRoutes_ReturnNotImplemented(t *testing.T) {
 	s := newVideoAgent(t)
 	for path, method := range map[string]string{"edits": "POST", "extensions": "POST", "characters": "POST", "characters/char_1": "GET"} {
 		if output, response := send[client.ErrorBody](t, s, method, "/v1/videos/"+path, ""); output.Error.Code != client.CodeNotImplemented {
-			t.Errorf("%s: %s %+v", path, response.Status, output)
+			t.Errorf("%s: %s %+v, want not_implemented", path, response.Status, output)
 		}
 	}
 }
 
-func TestARetryAfterOverloadOrFailover(t *testing.T) {
+func TestCreateVideo_RetryAfterRefusalIsNotAReplay(t *testing.T) {
 	for cause, wantReplay := range map[error]bool{gang.ErrOverloaded: false, gang.ErrNotLeading: false, gang.ErrOutcomeUnknown: true} {
 		s := newVideoAgent(t)
 		attempt := func(count string, fail error) string {
@@ -149,8 +150,8 @@ func TestARetryAfterOverloadOrFailover(t *testing.T) {
 		}
 		attempt("0", cause)
 		attempt("1", gang.ErrNotLeading)
-		if id := attempt("2", nil); id == "" || (id == string(s.mine)) != wantReplay {
-			t.Errorf("after %q, got video %q; the earlier one is %s", cause, id, s.mine)
+		if id := attempt("2", nil); id == "" || (id == string(s.ourVideo)) != wantReplay {
+			t.Errorf("after %q, got video %q; the earlier one is %s", cause, id, s.ourVideo)
 		}
 	}
 }

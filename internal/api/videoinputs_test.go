@@ -24,7 +24,7 @@ func newInputAgent(t *testing.T) *videoAgent {
 		t.Fatal(err)
 	}
 	s := newVideoAgent(t)
-	s.videos.catalog = &a.Videos.Catalog
+	s.fakeVideos.catalog = &a.Videos.Catalog
 	return s
 }
 
@@ -48,7 +48,7 @@ func encodings(t *testing.T, model, fields string) []string {
 
 func (s *videoAgent) specOf(t *testing.T, id string) gang.Spec {
 	t.Helper()
-	v, err := s.videos.Video(t.Context(), video.ID(id))
+	v, err := s.fakeVideos.Video(t.Context(), video.ID(id))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,7 +60,9 @@ func (s *videoAgent) specOf(t *testing.T, id string) gang.Spec {
 }
 
 // imageOfSize is an image field whose size the fake service can read.
-func imageOfSize(field, size string) string { return fmt.Sprintf("%q: %q", field, dataURL(pixel+size)) }
+func imageOfSize(field, size string) string {
+	return fmt.Sprintf("%q: %q", field, dataURL(fakePNG+size))
+}
 
 func TestCreateVideo_SelectsSizeAndLength(t *testing.T) {
 	s := newInputAgent(t)
@@ -137,11 +139,11 @@ func TestCreateVideo_InputsReachTheRunnerAndARemix(t *testing.T) {
 		remix, _ := send[client.Video](t, s, "POST", "/v1/videos/"+first.ID+"/remix", `{"prompt": "x"}`)
 		for _, v := range []client.Video{first, remix} {
 			spec := s.specOf(t, v.ID)
-			if string(spec.Params) != wantParams || spec.Model != "" || len(spec.Inputs) != 2 || spec.Inputs["last_frame"].Bytes != int64(len(pixel+"1x1")) {
-				t.Errorf("params %s, model %q, inputs %+v", spec.Params, spec.Model, spec.Inputs)
+			if string(spec.Params) != wantParams || spec.Model != "" || len(spec.Inputs) != 2 || spec.Inputs["last_frame"].Bytes != int64(len(fakePNG+"1x1")) {
+				t.Errorf("wrong gang spec: params %s, model %q, inputs %+v", spec.Params, spec.Model, spec.Inputs)
 			}
 			if shown := string(gang.Encode(v.Inputs)); shown != wantShown || len(v.IgnoredFields) > 0 {
-				t.Errorf("shown %s, ignored %v", shown, v.IgnoredFields)
+				t.Errorf("the response has inputs %s and ignored fields %v; want all inputs, and none ignored", shown, v.IgnoredFields)
 			}
 		}
 	}
@@ -151,7 +153,7 @@ func TestRemixVideo_KeepsDefaultsAcrossAReload(t *testing.T) {
 	s := newInputAgent(t)
 	first, _ := postLenient[client.Video](t, s, "/v1/videos", `{"prompt": "x", "model": "ltx"}`)
 	s.setState(t, video.ID(first.ID), video.Succeeded, nil)
-	m, err := s.videos.catalog.Find("ltx")
+	m, err := s.fakeVideos.catalog.Find("ltx")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -166,15 +168,15 @@ func TestRemixVideo_KeepsDefaultsAcrossAReload(t *testing.T) {
 
 func TestCreateVideo_ImageInputAsAFormField(t *testing.T) {
 	s := newInputAgent(t)
-	s.videos.catalog.Default = "ltx"
-	for _, body := range []string{fileForm("last_frame"), formOf(map[string]string{"prompt": "x", "last_frame[image_url]": dataURL(pixel)})} {
-		if output, _ := postLenient[any](t, s, "/v1/videos", body); string(s.lastRequest.Images["last_frame"].Content) != pixel || s.lastRequest.Image != nil {
+	s.fakeVideos.catalog.Default = "ltx"
+	for _, body := range []string{fileForm("last_frame"), formOf(map[string]string{"prompt": "x", "last_frame[image_url]": dataURL(fakePNG)})} {
+		if output, _ := postLenient[any](t, s, "/v1/videos", body); string(s.lastRequest.Images["last_frame"].Content) != fakePNG || s.lastRequest.Image != nil {
 			t.Errorf("%q: %v", body, output)
 		}
 	}
-	tooLarge := strings.Replace(fileForm("last_frame"), pixel, pixel+strings.Repeat(" ", 10<<20), 1)
+	tooLarge := strings.Replace(fileForm("last_frame"), fakePNG, fakePNG+strings.Repeat(" ", 10<<20), 1)
 	if output, _ := postLenient[client.ErrorBody](t, s, "/v1/videos", tooLarge); !strings.Contains(output.Error.Message, "exceeds 10 MiB") {
-		t.Errorf("a large file: %+v", output)
+		t.Errorf("response to a large file = %+v, want the size limit", output)
 	}
 }
 
@@ -199,13 +201,13 @@ func TestEstimateVideo_WorkChangesTimeGPUsAndPrice(t *testing.T) {
 func TestClient_SendsInputs(t *testing.T) {
 	s := newInputAgent(t)
 	c := s.client(t, s.acme)
-	req := client.VideoRequest{Prompt: "x", Model: "ltx", Seed: new(int64(1<<63 - 1)), Inputs: map[string]any{"last_frame": client.NewImageReference([]byte(pixel))}}
+	req := client.VideoRequest{Prompt: "x", Model: "ltx", Seed: new(int64(1<<63 - 1)), Inputs: map[string]any{"last_frame": client.NewImageReference([]byte(fakePNG))}}
 	if _, err := c.CreateVideo(t.Context(), req, ""); err != nil || len(s.lastRequest.Images) != 1 || *s.lastRequest.Request.Seed != 1<<63-1 {
 		t.Errorf("sent %+v, %v", s.lastRequest, err)
 	}
 	req.Inputs["prompt"] = "y"
 	if _, err := c.CreateVideo(t.Context(), req, ""); err == nil {
-		t.Error("an input replaces the prompt")
+		t.Error("CreateVideo accepted an input named prompt")
 	}
 }
 
@@ -217,7 +219,7 @@ func TestCreateVideo_SeedsOf64Bits(t *testing.T) {
 	} {
 		for _, body := range encodings(t, "plain", `"seed": `+seed) {
 			created, _ := postLenient[client.Video](t, s, "/v1/videos", body)
-			s.setState(t, video.ID(created.ID), video.Queued, func(v *video.View) { v.Seed = *v.Request.Seed }) // the fake always draws 7
+			s.setState(t, video.ID(created.ID), video.Queued, func(v *video.View) { v.Seed = *v.Request.Seed }) // the fake service always sets the seed 7
 			v, _ := send[client.Video](t, s, "GET", "/v1/videos/"+created.ID, "")
 			if params := string(s.specOf(t, v.ID).Params); v.SeedString != seed || !strings.Contains(params, `"seed":`+forRunner) {
 				t.Errorf("seed %s is shown as %q; params %s", seed, v.SeedString, params)
@@ -243,7 +245,7 @@ func TestOpenAPI_DescribesModelsOnlyToTheirReaders(t *testing.T) {
 	s := newInputAgent(t)
 	for _, token := range []string{"", "wrong", s.node} {
 		if response, text := call(t, "GET", s.url+"/openapi.json", "", "", "Authorization", "Bearer "+token); response.StatusCode != http.StatusOK || strings.Contains(text, "ltx") {
-			t.Errorf("token %q: %s, or the catalog is revealed", token, response.Status)
+			t.Errorf("token %q: status %s; want 200 without the model catalog", token, response.Status)
 		}
 	}
 	_, text := call(t, "GET", s.url+"/openapi.json", "", "", "Authorization", "Bearer "+s.acme)

@@ -12,12 +12,11 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// omitted lists the stored fields that the API deliberately does not serve, as
-// "package.Type.Field", with the reason.
+// omitted lists the stored fields that the API deliberately does not serve, as "package.Type.Field", with the reason.
 var omitted = map[string]string{
 	"gang.Record.SeenRunning":    "only for the next leader",
-	"gang.Record.LostWriters":    "the wait reason says it",
-	"gang.Record.FatalSignals":   "the attempt's reason says it",
+	"gang.Record.LostWriters":    "shown in the wait reason",
+	"gang.Record.FatalSignals":   "shown in the attempt's reason",
 	"gang.Record.SaveSeconds":    "only the scheduler needs it",
 	"gang.Record.UploadSeconds":  "only the scheduler needs it",
 	"gang.Record.Home":           "only the scheduler needs it",
@@ -27,7 +26,7 @@ var omitted = map[string]string{
 	"gang.Attempt.Noticed":       "only limits free retries on spot nodes",
 	"gang.Saved.Unrequested":     "only shortens the next stop",
 	"gang.Derived.DefaultMaxRun": "only an update needs it",
-	"gang.Derived.LoadTogether":  "the template says it",
+	"gang.Derived.LoadTogether":  "shown by the template",
 	"gang.Derived.RunAs":         "only nodes need it",
 	"gang.Derived.Profile":       "served as reuse",
 	"gang.Spec.Checks":           "shown by the GPUs of its member",
@@ -59,7 +58,7 @@ var omitted = map[string]string{
 
 	"gang.Record.Redacted":        "only the log reader needs it",
 	"gang.Attempt.OmittedMembers": "only the log reader needs it",
-	"ganginfo.WaitReason.Moves":   "the reason says it",
+	"ganginfo.WaitReason.Moves":   "shown in the reason",
 }
 
 // serverSet lists the specification fields that a submission cannot set.
@@ -74,7 +73,7 @@ var serverSet = map[string]string{
 	"gang.Spec.DeadlineMillis": "set by the video service",
 }
 
-func TestViewsMapEveryField(t *testing.T) {
+func TestViews_MapEveryField(t *testing.T) {
 	checkView(t, ExplanationView) // includes the status, record and specification
 	checkView(t, windowView)
 	checkView(t, windowRecord)
@@ -197,7 +196,7 @@ func fullRequest() client.GangRequest {
 
 // The OpenAPI request schema is generated from GangRequest, so it is complete if
 // GangRequest can set every field of a specification.
-func TestGangRequestCoversTheSpecification(t *testing.T) {
+func TestGangRequest_CoversTheSpecification(t *testing.T) {
 	body := gang.Encode(fullRequest())
 	specs, err := config.ParseGangsJSON("request", body)
 	if err != nil {
@@ -228,7 +227,7 @@ func checkAllSet(t *testing.T, v reflect.Value) {
 	}
 }
 
-func TestClientStatesMatchTheServer(t *testing.T) {
+func TestClientState_MatchesTheServer(t *testing.T) {
 	for _, row := range gang.Transitions() {
 		if s := client.State(row.From); s.Terminal() != row.From.Terminal() || s.Placed() != row.From.Placed() {
 			t.Errorf("client and server classify %s differently", s)

@@ -9,8 +9,8 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// viewerQueue shows every gang without its tenant's content. The route
-// table keeps viewers from the methods that write.
+// viewerQueue shows every gang, without its tenant's content. It does not guard the methods that write, because the
+// route table does not let viewers reach them.
 type viewerQueue struct{ Queue }
 
 // Gang implements Queue.
@@ -20,9 +20,9 @@ func (q viewerQueue) Gang(ctx context.Context, id gang.ID) (ganginfo.Status, err
 }
 
 // Gangs implements Queue.
-func (q viewerQueue) Gangs(ctx context.Context, want ganginfo.Selection) ([]ganginfo.Status, int, error) {
-	gangs, total, err := q.Queue.Gangs(ctx, want)
-	return viewAll(gangs, withoutContent), total, err
+func (q viewerQueue) Gangs(ctx context.Context, filter ganginfo.Selection) ([]ganginfo.Status, int, error) {
+	gangs, total, err := q.Queue.Gangs(ctx, filter)
+	return convertAll(gangs, withoutContent), total, err
 }
 
 // Explain implements Queue.
@@ -47,7 +47,7 @@ func (q viewerQueue) Watch(ctx context.Context, id gang.ID) (<-chan ganginfo.Sta
 // It also removes the messages that can name a tenant's files or quote its runner.
 func withoutContent(g ganginfo.Status) ganginfo.Status {
 	if g.Spec != nil {
-		spec := *g.Spec // shared with the coordinator
+		spec := *g.Spec // the original is shared with the coordinator
 		spec.Params = nil
 		spec.Inputs = nil
 		spec.Overrides = nil
@@ -55,32 +55,32 @@ func withoutContent(g ganginfo.Status) ganginfo.Status {
 		spec.ImageWarning = ""
 		g.Spec = &spec
 	}
-	g.OutputWarning = hide(g.OutputWarning)
-	g.CheckpointError = hide(g.CheckpointError)
-	g.CheckpointWarning = hide(g.CheckpointWarning)
-	g.StopError = hide(g.StopError)
-	g.Outputs = viewAll(g.Outputs, func(o gang.Output) gang.Output {
-		o.Warning = hide(o.Warning)
+	g.OutputWarning = hideMessage(g.OutputWarning)
+	g.CheckpointError = hideMessage(g.CheckpointError)
+	g.CheckpointWarning = hideMessage(g.CheckpointWarning)
+	g.StopError = hideMessage(g.StopError)
+	g.Outputs = convertAll(g.Outputs, func(o gang.Output) gang.Output {
+		o.Warning = hideMessage(o.Warning)
 		return o
 	})
-	g.Notices = viewAll(g.Notices, func(n gang.Notice) gang.Notice {
-		n.Message = hide(n.Message)
+	g.Notices = convertAll(g.Notices, func(n gang.Notice) gang.Notice {
+		n.Message = hideMessage(n.Message)
 		return n
 	})
 	return g
 }
 
-// hide replaces a message with a placeholder that shows only that there is one.
-func hide(message string) string {
+// hideMessage replaces a non-empty message with a placeholder.
+func hideMessage(message string) string {
 	if message == "" {
 		return ""
 	}
 	return "the message is not shown to viewers"
 }
 
-// viewerResponse removes what reasons quote from a gang's log. It filters whole responses, because a gang's
-// reason is copied into those of waits, nodes, quarantines, models and conditions. Handlers write each JSON
-// document and each event at once.
+// viewerResponse removes the excerpts of a gang's log that are quoted in reasons. It filters whole responses, because
+// a gang's reason is copied into the reasons of waits, nodes, quarantines, models and conditions. It relies on
+// handlers writing each JSON document and each event in a single call.
 type viewerResponse struct{ http.ResponseWriter }
 
 func (w viewerResponse) WriteHeader(status int) {

@@ -49,26 +49,26 @@ func TestWebhooks_EventsDependOnScopeAndCluster(t *testing.T) {
 		{auth.ScopeVideos, true, `"gang.ended"`, http.StatusForbidden, ""},
 		{auth.ScopeVideos, false, ``, http.StatusForbidden, ""},
 	} {
-		options := Options{Webhooks: newVideos()}
+		options := Options{Webhooks: newFakeVideos()}
 		if test.hasVideos {
-			options.Videos = newVideos()
+			options.Videos = newFakeVideos()
 		}
 		call := newSecuredAgentWith(t, options).withScope(test.scope)
-		var made client.Webhook
-		status := call("POST", "/v1/webhooks", `{"url": "`+hook+`", "events": [`+test.requested+`]}`, &made)
-		if got := strings.Join(made.Events, " "); status != test.status || got != test.want {
+		var created client.Webhook
+		status := call("POST", "/v1/webhooks", `{"url": "`+hookURL+`", "events": [`+test.requested+`]}`, &created)
+		if got := strings.Join(created.Events, " "); status != test.status || got != test.want {
 			t.Errorf("%+v: status %d, events %q", test, status, got)
 		}
 	}
 }
 
 func TestWebhooks_ScopeCoversAllEvents(t *testing.T) {
-	a := newSecuredAgentWith(t, Options{Videos: newVideos(), Webhooks: newVideos()})
+	a := newSecuredAgentWith(t, Options{Videos: newFakeVideos(), Webhooks: newFakeVideos()})
 	unscoped := a.withScope("")
 	for events, owner := range map[string]auth.Scope{`"gang.ended"`: auth.ScopeGangs, ``: auth.ScopeVideos, `"gang.ended", "video.failed"`: ""} {
 		for _, scope := range []auth.Scope{auth.ScopeGangs, auth.ScopeVideos, ""} {
-			var made client.Webhook
-			unscoped("POST", "/v1/webhooks", `{"url": "`+hook+`", "events": [`+events+`]}`, &made)
+			var created client.Webhook
+			unscoped("POST", "/v1/webhooks", `{"url": "`+hookURL+`", "events": [`+events+`]}`, &created)
 			call := a.withScope(scope)
 			allowed := scope.Allows(owner)
 			var list client.WebhookList
@@ -76,14 +76,14 @@ func TestWebhooks_ScopeCoversAllEvents(t *testing.T) {
 			var sent client.DeliveryList
 			call("GET", "/v1/webhooks/deliveries", "", &sent)
 			for action, got := range map[string]bool{
-				"list":            slices.ContainsFunc(list.Data, func(w client.Webhook) bool { return w.ID == made.ID }),
-				"list deliveries": slices.ContainsFunc(sent.Data, func(d client.Delivery) bool { return d.Webhook == made.ID }),
-				"resend":          call("POST", "/v1/webhooks/deliveries/evt_1."+made.ID+"/resend", "", nil) == http.StatusAccepted,
-				"rotate":          call("POST", "/v1/webhooks/"+made.ID+"/rotate", "", nil) == http.StatusOK,
-				"delete":          call("DELETE", "/v1/webhooks/"+made.ID, "", nil) == http.StatusOK,
+				"list":            slices.ContainsFunc(list.Data, func(w client.Webhook) bool { return w.ID == created.ID }),
+				"list deliveries": slices.ContainsFunc(sent.Data, func(d client.Delivery) bool { return d.Webhook == created.ID }),
+				"resend":          call("POST", "/v1/webhooks/deliveries/evt_1."+created.ID+"/resend", "", nil) == http.StatusAccepted,
+				"rotate":          call("POST", "/v1/webhooks/"+created.ID+"/rotate", "", nil) == http.StatusOK,
+				"delete":          call("DELETE", "/v1/webhooks/"+created.ID, "", nil) == http.StatusOK,
 			} {
 				if got != allowed {
-					t.Errorf("scope %q, events [%s]: %s is allowed: %t", scope, events, action, got)
+					t.Errorf("scope %q, events [%s]: %s is allowed: %t, want the opposite", scope, events, action, got)
 				}
 			}
 		}

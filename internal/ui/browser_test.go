@@ -17,8 +17,8 @@ import (
 	"github.com/gangd/gangd/internal/ui/uitest"
 )
 
-// shots returns the directory for screenshots, or "". Enable them with: SHOTS=DIR go test -tags browser ./internal/ui
-func shots(name string) string {
+// screenshotDir returns the directory for screenshots, or "". Enable them with: SHOTS=DIR go test -tags browser ./internal/ui
+func screenshotDir(name string) string {
 	if os.Getenv("SHOTS") == "" {
 		return ""
 	}
@@ -34,7 +34,7 @@ func TestPage_Tour(t *testing.T) {
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	if err := uitest.Tour(ctx, s.URL, "", shots("tour"), resume); err != nil {
+	if err := uitest.Tour(ctx, s.URL, "", screenshotDir("tour"), resume); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -54,9 +54,9 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// open loads the page in a new tab, and returns a function that runs actions on it. The test fails at the first
+// openPage loads the page in a new tab, and returns a function that runs actions on it. The test fails at the first
 // failed action, or at cleanup if the page reported errors.
-func open(t *testing.T, s *fakeServer) func(...uitest.Action) {
+func openPage(t *testing.T, s *fakeServer) func(...uitest.Action) {
 	t.Helper()
 	tab, closeTab := chromedp.NewContext(browser)
 	tab, cancel := context.WithTimeout(tab, 45*time.Second)
@@ -80,23 +80,23 @@ func open(t *testing.T, s *fakeServer) func(...uitest.Action) {
 	return do
 }
 
-func shows(selector string) uitest.Action {
+func awaitVisible(selector string) uitest.Action {
 	return uitest.Until(fmt.Sprintf(`document.querySelector(%q).checkVisibility()`, selector))
 }
 
-func hasText(id, text string) uitest.Action {
+func awaitText(id, text string) uitest.Action {
 	return uitest.Until(fmt.Sprintf(`document.getElementById(%q).innerText.includes(%q)`, id, text))
 }
 
 func TestPage_RetriesWithTheSameIdempotencyKey(t *testing.T) {
 	s := newFakeServer(t, time.Hour)
-	do := open(t, s)
-	do(shows("#empty"), uitest.Shot(shots("states"), "empty"))
+	do := openPage(t, s)
+	do(awaitVisible("#empty"), uitest.Shot(screenshotDir("states"), "empty"))
 	s.locked(func() { s.dropResponses = 1 })
 	do(uitest.Write("A kite"), uitest.Submit(), uitest.Until(uitest.Card("A kite")))
 	s.locked(func() {
 		if len(s.videos) != 1 || len(s.sentKeys) != 2 || s.sentKeys[0] != s.sentKeys[1] || s.sentKeys[0] == "" {
-			t.Errorf("%d videos were made of requests with the keys %q; want one of two with the same", len(s.videos), s.sentKeys)
+			t.Errorf("%d videos were created by requests with the keys %q; want one video from two requests with the same key", len(s.videos), s.sentKeys)
 		}
 	})
 	do(uitest.Write("A kite"), uitest.Submit(), uitest.Until(`document.querySelectorAll("#videos > li").length === 2`))
@@ -109,13 +109,13 @@ func TestPage_RetriesWithTheSameIdempotencyKey(t *testing.T) {
 
 func TestPage_ResumesAfterAnOutage(t *testing.T) {
 	s := newFakeServer(t, 300*time.Millisecond)
-	do := open(t, s)
+	do := openPage(t, s)
 	do(uitest.Write("A kite"), uitest.Submit(), uitest.Until(uitest.Card("A kite")))
 	s.locked(func() { s.unavailable = true })
 	s.CloseClientConnections()
-	do(shows("#connection"),
-		uitest.Write("A balloon"), uitest.Submit(), shows("#composer .waiting"),
-		uitest.Shot(shots("states"), "away"))
+	do(awaitVisible("#connection"),
+		uitest.Write("A balloon"), uitest.Submit(), awaitVisible("#composer .waiting"),
+		uitest.Shot(screenshotDir("states"), "away"))
 	s.locked(func() { s.unavailable = false })
 	do(uitest.Until(uitest.Card("A balloon")), uitest.Play("A kite"), uitest.Until(`!document.getElementById("connection").checkVisibility()`))
 }
@@ -132,12 +132,12 @@ func TestPage_ShowsErrorsNextToTheirFields(t *testing.T) {
 		{refusal{400, "metadata has no room", "metadata.key"}, "composer-error"},
 	} {
 		s := newFakeServer(t, time.Hour)
-		s.refuse["POST /v1/videos"] = tc.refusal
+		s.refusals["POST /v1/videos"] = tc.refusal
 		want := "500"
 		if tc.message != "" {
 			want = strings.ToUpper(tc.message[:1]) + tc.message[1:] + "."
 		}
-		open(t, s)(uitest.Write("A kite"), uitest.Submit(), hasText(tc.place, want), uitest.Shot(shots("states"), "refused-"+tc.param),
+		openPage(t, s)(uitest.Write("A kite"), uitest.Submit(), awaitText(tc.place, want), uitest.Shot(screenshotDir("states"), "refused-"+tc.param),
 			uitest.Until(`document.getElementById("prompt").value === "A kite"`),
 			uitest.Until(fmt.Sprintf(`%q === "composer-error" || document.activeElement.id + "-error" === %[1]q`, tc.place)))
 	}
@@ -148,7 +148,7 @@ func TestPage_LimitsEventStreams(t *testing.T) {
 	for i := range 100 {
 		s.add(object{"prompt": fmt.Sprintf("Kite %d", i)}).fixed = true
 	}
-	do := open(t, s)
+	do := openPage(t, s)
 	// The videos start only now: a slow browser would otherwise find them all finished.
 	do(uitest.Until(`document.querySelectorAll("#videos > li").length === 20`))
 	s.locked(func() {
@@ -174,11 +174,11 @@ func TestPage_RemixAndDelete(t *testing.T) {
 	s := newFakeServer(t, time.Hour)
 	first := s.add(object{"prompt": "A kite", "status": "completed", "stage": "succeeded"})
 	first.fixed = true
-	do := open(t, s)
-	do(uitest.Press("A kite", "again"), chromedp.Evaluate[chromedp.Void](`document.activeElement.select()`), chromedp.KeyEvent("A red kite"), uitest.Shot(shots("states"), "again"), uitest.Submit(),
+	do := openPage(t, s)
+	do(uitest.Press("A kite", "again"), chromedp.Evaluate[chromedp.Void](`document.activeElement.select()`), chromedp.KeyEvent("A red kite"), uitest.Shot(screenshotDir("states"), "again"), uitest.Submit(),
 		uitest.Until(uitest.Card("A red kite")),
 		uitest.Press("A kite", "delete"), uitest.Press("A kite", "keep"),
-		uitest.Press("A kite", "delete"), uitest.Shot(shots("states"), "sure"), uitest.Press("A kite", "sure"),
+		uitest.Press("A kite", "delete"), uitest.Shot(screenshotDir("states"), "sure"), uitest.Press("A kite", "sure"),
 		uitest.Until(`!`+uitest.Card("A kite")))
 	s.locked(func() {
 		if slices.Contains(s.videos, first) || len(s.videos) != 1 {
@@ -190,7 +190,7 @@ func TestPage_RemixAndDelete(t *testing.T) {
 func TestPage_RefreshesExpiredLinks(t *testing.T) {
 	s := newFakeServer(t, time.Hour)
 	s.add(object{"prompt": "A kite", "status": "completed", "stage": "succeeded"}).fixed = true
-	do := open(t, s)
+	do := openPage(t, s)
 	do(uitest.Until(uitest.Card("A kite") + `?.querySelector("video").src`))
 	s.locked(func() { s.signature++ })
 	do(chromedp.Evaluate[chromedp.Void](`{ const now = Date.now; Date.now = () => now() + 3600e3; }`), uitest.Play("A kite"))
@@ -205,14 +205,14 @@ func TestPage_UploadsImageIfTheModelTakesOne(t *testing.T) {
 	choose := func(model string) uitest.Action {
 		return chromedp.Evaluate[chromedp.Void](`{ const m = document.getElementById("model"); m.value = "` + model + `"; m.dispatchEvent(new Event("change")); }`)
 	}
-	do := open(t, s)
+	do := openPage(t, s)
 	do(uitest.Write("A kite"), chromedp.SetUploadFiles(chromedp.ID("input_reference"), []string{picture}),
-		uitest.Until(`document.querySelector("#picture img").naturalWidth > 0`), uitest.Shot(shots("states"), "picture"),
+		uitest.Until(`document.querySelector("#picture img").naturalWidth > 0`), uitest.Shot(screenshotDir("states"), "picture"),
 		uitest.Submit(), uitest.Until(uitest.Card("A kite")),
 		choose("hunyuan-1.5"), uitest.Until(`!document.getElementById("picture").checkVisibility() && document.getElementById("seconds").value === "5"`))
 	s.locked(func() {
 		if got := s.videos[0].fields; got["input_reference"] != "kite.jpg" || got["seconds"] != "4" {
-			t.Errorf("the server was sent %v", got)
+			t.Errorf("the server received %v, want the image and a duration of 4 s", got)
 		}
 	})
 }
@@ -221,7 +221,7 @@ func TestPage_EscapesMarkup(t *testing.T) {
 	s := newFakeServer(t, time.Hour)
 	hostile := `</span><img src=x onerror="document.title='broken'"><script>document.title='broken'</script>`
 	s.add(object{"prompt": hostile, "model": hostile, "reason": hostile})
-	open(t, s)(uitest.Until(uitest.Card(hostile)), uitest.Until(`document.querySelectorAll("#videos img, #videos script").length === 0 && document.title !== "broken"`))
+	openPage(t, s)(uitest.Until(uitest.Card(hostile)), uitest.Until(`document.querySelectorAll("#videos img, #videos script").length === 0 && document.title !== "broken"`))
 }
 
 func TestPage_DescribesEveryStateAndFitsEveryScreen(t *testing.T) {
@@ -242,8 +242,8 @@ func TestPage_DescribesEveryStateAndFitsEveryScreen(t *testing.T) {
 	} {
 		s.add(fields).fixed = true
 	}
-	do := open(t, s)
-	do(uitest.Write("A kite"), hasText("estimate", "About 3\u00a0min on 8 GPUs for $0.12"))
+	do := openPage(t, s)
+	do(uitest.Write("A kite"), awaitText("estimate", "About 3\u00a0min on 8 GPUs for $0.12"))
 	for prompt, words := range map[string]string{
 		"Fog rolls over a pine forest":             "Deadline exceeded",
 		"Paper boats on a canal":                   "Cancelled",
@@ -256,14 +256,14 @@ func TestPage_DescribesEveryStateAndFitsEveryScreen(t *testing.T) {
 		do(uitest.Until(fmt.Sprintf(`%s?.textContent.includes(%q)`, uitest.Card(prompt), words)))
 	}
 	for name, screen := range map[string]uitest.Screen{"light": uitest.Desktop, "dark": uitest.Night, "phone": uitest.Phone, "wide": {Width: 2200, Height: 1200}} {
-		do(uitest.On(screen), uitest.Until(`document.documentElement.scrollWidth <= innerWidth`), uitest.Shot(shots("states"), name))
+		do(uitest.On(screen), uitest.Until(`document.documentElement.scrollWidth <= innerWidth`), uitest.Shot(screenshotDir("states"), name))
 	}
-	do(uitest.On(uitest.Phone), chromedp.Evaluate[chromedp.Void](`document.querySelector(".reel").scrollIntoView()`), uitest.Shot(shots("states"), "phone-reel"),
-		uitest.On(uitest.Desktop), chromedp.Evaluate[chromedp.Void](`scrollTo(0, 700)`), uitest.Shot(shots("states"), "light-below"))
+	do(uitest.On(uitest.Phone), chromedp.Evaluate[chromedp.Void](`document.querySelector(".reel").scrollIntoView()`), uitest.Shot(screenshotDir("states"), "phone-reel"),
+		uitest.On(uitest.Desktop), chromedp.Evaluate[chromedp.Void](`scrollTo(0, 700)`), uitest.Shot(screenshotDir("states"), "light-below"))
 }
 
 func TestPage_FormatsValues(t *testing.T) {
-	do := open(t, newFakeServer(t, time.Hour))
+	do := openPage(t, newFakeServer(t, time.Hour))
 	for expression, want := range map[string]string{
 		`duration(0)`:     "1\u00a0s",
 		`duration(89)`:    "89\u00a0s",

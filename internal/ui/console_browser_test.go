@@ -89,8 +89,8 @@ func consoleResponses() map[string]any {
 	}
 }
 
-// TestConsole covers the states that the end-to-end test's small, healthy cluster does not reach.
-func TestConsole(t *testing.T) {
+// This test covers the states that the end-to-end test's small, healthy cluster does not reach.
+func TestConsole_ShowsRareClusterStates(t *testing.T) {
 	var failWith atomic.Int32
 	responses := consoleResponses()
 	pages := ConsoleHandler()
@@ -107,7 +107,7 @@ func TestConsole(t *testing.T) {
 			w.WriteHeader(int(status))
 			response = client.ErrorBody{Error: client.ErrorDetail{Message: "no leader is known"}}
 		}
-		_ = json.NewEncoder(w).Encode(response) // the page may have moved on
+		_ = json.NewEncoder(w).Encode(response) // the page may have disconnected
 	}))
 	defer server.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -120,7 +120,7 @@ func TestConsole(t *testing.T) {
 	}
 	step := func(name string, status int32, actions ...uitest.Action) {
 		failWith.Store(status)
-		if err := errors.Join(chromedp.Do(tab, chromedp.Steps(actions...), uitest.Shot(shots("console"), name)), pageErrors.Err()); err != nil {
+		if err := errors.Join(chromedp.Do(tab, chromedp.Steps(actions...), uitest.Shot(screenshotDir("console"), name)), pageErrors.Err()); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
 	}

@@ -34,8 +34,8 @@ type fakeServer struct {
 	sentKeys                   []string                // the Idempotency-Key of each create request
 	pauses                     bool                    // videos stop halfway until they are resumed
 	unavailable                bool                    // connections are aborted
-	tokens                     map[string]client.Token // by secret; nil disables authentication
-	refuse                     map[string]refusal      // by method and path
+	tokens                     map[string]client.Token // keyed by secret; nil disables authentication
+	refusals                   map[string]refusal      // keyed by method and path
 	dropResponses              int                     // how many responses to create requests are still to be dropped
 	signature                  int                     // the signature of valid links
 	lists, streams, maxStreams int
@@ -107,7 +107,7 @@ func (s *fakeServer) object(v *fakeVideo) object {
 }
 
 func newFakeServer(t *testing.T, tick time.Duration) *fakeServer {
-	s := &fakeServer{tick: tick, keys: make(map[string]*fakeVideo), refuse: make(map[string]refusal)}
+	s := &fakeServer{tick: tick, keys: make(map[string]*fakeVideo), refusals: make(map[string]refusal)}
 	s.mp4, s.thumbnail = sampleVideo(t)
 	s.estimate = func(object) client.Estimate {
 		return client.Estimate{RunSeconds: 155.1, GPUs: 8, GPUSeconds: 1240.8, Cost: client.Amount{Amount: "0.1200", Currency: "USD"}}
@@ -176,7 +176,7 @@ func (s *fakeServer) guard(next http.Handler) http.Handler {
 		s.mu.Lock()
 		unavailable := s.unavailable
 		caller := s.caller(r)
-		refused := s.refuse[r.Method+" "+r.URL.Path]
+		refused := s.refusals[r.Method+" "+r.URL.Path]
 		s.mu.Unlock()
 		page := strings.HasPrefix(r.URL.Path, "/ui/") || strings.HasSuffix(r.URL.Path, "/content")
 		switch {
@@ -331,7 +331,7 @@ var sampleVideo = func() func(*testing.T) (footage, still []byte) {
 				"-i", "gradients=s=640x360:d=4:r=12:c0=0x0b2b3a:c1=0xd98b4a:c2=0x2f5d62:c3=0xf2d6a2:n=4:speed=0.03:seed=7",
 				"-pix_fmt", "yuv420p", "-movflags", "+faststart", mp4, "-frames:v", "1", jpg).CombinedOutput()
 			if err != nil {
-				t.Fatalf("make a film: %v: %s", err, out)
+				t.Fatalf("generate the sample video: %v: %s", err, out)
 			}
 			footage, _ = os.ReadFile(mp4)
 			still, _ = os.ReadFile(jpg)

@@ -53,7 +53,7 @@ func create(prompt string) uitest.Action {
 	return chromedp.Steps(uitest.Write(prompt), uitest.Submit(), uitest.Until(uitest.Card(prompt)))
 }
 
-func (s *fakeServer) wantRequests(t *testing.T, want ...object) {
+func (s *fakeServer) checkRequests(t *testing.T, want ...object) {
 	t.Helper()
 	s.locked(func() {
 		var got []object
@@ -68,19 +68,19 @@ func (s *fakeServer) wantRequests(t *testing.T, want ...object) {
 
 func TestInputs_AreShownEstimatedAndSent(t *testing.T) {
 	s := fakeServerWithInputs(t, false)
-	do := open(t, s)
-	do(uitest.Write("A kite"), hasText("estimate", "About 60\u00a0s"), hasText("inputs", "0 to 10, default 4."), hasText("inputs", "Affects time and price."),
-		setField("num_inference_steps", "10"), hasText("estimate", "About 20\u00a0s"), uitest.Shot(shots("states"), "inputs"),
+	do := openPage(t, s)
+	do(uitest.Write("A kite"), awaitText("estimate", "About 60\u00a0s"), awaitText("inputs", "0 to 10, default 4."), awaitText("inputs", "Affects time and price."),
+		setField("num_inference_steps", "10"), awaitText("estimate", "About 20\u00a0s"), uitest.Shot(screenshotDir("states"), "inputs"),
 		setField("guidance_scale", "11"), uitest.Submit(), uitest.Until(`document.activeElement.matches("[name=guidance_scale]:invalid")`),
 		setField("guidance_scale", "0"), setField("fps", "16"), setField("loop", "false"), setField("audio_prompt", "wind"),
 		uitest.Submit(), uitest.Until(uitest.Card("A kite")))
 
-	s.locked(func() { s.refuse["POST /v1/videos"] = refusal{400, "the LoRA is no longer offered", "lora"} })
-	do(setField("lora", "film"), uitest.Write("A boat"), uitest.Submit(), hasText("input-lora-error", "no longer offered"))
-	s.locked(func() { clear(s.refuse) })
+	s.locked(func() { s.refusals["POST /v1/videos"] = refusal{400, "the LoRA is no longer offered", "lora"} })
+	do(setField("lora", "film"), uitest.Write("A boat"), uitest.Submit(), awaitText("input-lora-error", "no longer offered"))
+	s.locked(func() { clear(s.refusals) })
 	do(setField("model", "hunyuan-1.5"), uitest.Absent("#inputs *"), setField("prompt", ""), create("A boat"))
 
-	s.wantRequests(t,
+	s.checkRequests(t,
 		object{"prompt": "A kite", "model": "ltx", "size": "1280x720", "seconds": "2", "tier": "production", "fps": "16",
 			"guidance_scale": 0.0, "num_inference_steps": 10.0, "loop": false, "audio_prompt": "wind"},
 		object{"prompt": "A boat", "model": "hunyuan-1.5", "size": "1280x720", "seconds": "5", "tier": "production"})
@@ -95,10 +95,10 @@ func TestInputs_ImageDecidesTheSizeUnlessPicked(t *testing.T) {
 		t.Fatal(err)
 	}
 	attach := func(id string) uitest.Action { return chromedp.SetUploadFiles(chromedp.ID(id), []string{file}) }
-	open(t, s)(uitest.Write("A kite"), uitest.Submit(), uitest.Until(`document.activeElement.matches("#input_reference:invalid")`),
-		attach("input_reference"), attach("input-last_frame"), hasText("estimate", "at 720\u00a0×\u00a01280"), uitest.Submit(), uitest.Until(uitest.Card("A kite")),
+	openPage(t, s)(uitest.Write("A kite"), uitest.Submit(), uitest.Until(`document.activeElement.matches("#input_reference:invalid")`),
+		attach("input_reference"), attach("input-last_frame"), awaitText("estimate", "at 720\u00a0×\u00a01280"), uitest.Submit(), uitest.Until(uitest.Card("A kite")),
 		setField("size", "1280x720"), attach("input_reference"), create("A boat"))
-	s.wantRequests(t,
+	s.checkRequests(t,
 		object{"prompt": "A kite", "model": "ltx", "seconds": "2", "tier": "production", "input_reference": "kite.jpg", "last_frame": "kite.jpg"},
 		object{"prompt": "A boat", "model": "ltx", "seconds": "2", "tier": "production", "input_reference": "kite.jpg", "size": "1280x720"})
 }
@@ -107,6 +107,6 @@ func TestCard_ShowsInputsAndTheExactSeed(t *testing.T) {
 	s := newFakeServer(t, time.Hour)
 	s.add(object{"prompt": "A kite", "seed": 9223372036854775807, "seed_string": "9223372036854775807", "num_frames": 49, "fps": 24,
 		"inputs": object{"guidance_scale": 0, "loop": false}})
-	open(t, s)(uitest.Click("#videos", ""), uitest.Shows("dl", "9223372036854775807"), uitest.Shows("dl", "49 at 24 fps"),
+	openPage(t, s)(uitest.Click("#videos", ""), uitest.Shows("dl", "9223372036854775807"), uitest.Shows("dl", "49 at 24 fps"),
 		uitest.Shows("dl", "Guidance scale\n0\nLoop\nNo"))
 }

@@ -30,9 +30,9 @@ var contentTypes = map[string]string{
 	".svg":  "image/svg+xml",
 }
 
-// policy is the Content-Security-Policy. The page may load resources and make requests only to its own origin. It
-// cannot turn strings into markup, and no other page can frame it.
-const policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; media-src 'self' blob:; " +
+// contentSecurityPolicy lets the page load resources and make requests only to its own origin. The page cannot turn
+// strings into markup, and no other page can frame it.
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; media-src 'self' blob:; " +
 	"img-src 'self' blob:; " + // blob: is for the image that a user has chosen, or a gang's result
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; " +
 	"require-trusted-types-for 'script'; trusted-types 'none'"
@@ -42,7 +42,7 @@ type file struct {
 	contentType, etag string
 }
 
-// ConsoleHandler is Handler for an agent without the video service: /ui/ redirects to the console.
+// ConsoleHandler is like Handler, for an agent without the video service. It redirects /ui/ to the console.
 func ConsoleHandler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET "+prefix+"{$}", http.RedirectHandler(consolePath, http.StatusFound))
@@ -52,10 +52,10 @@ func ConsoleHandler() http.Handler {
 
 // Handler serves the video page at /ui/ and the console at /ui/cluster.
 func Handler() http.Handler {
-	files := load()
+	files := loadFiles()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
-		h.Set("Content-Security-Policy", policy)
+		h.Set("Content-Security-Policy", contentSecurityPolicy)
 		h.Set("X-Frame-Options", "DENY")
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Referrer-Policy", "no-referrer")
@@ -81,16 +81,16 @@ func Handler() http.Handler {
 	})
 }
 
-// load returns the embedded files, keyed by URL path.
-func load() map[string]file {
+// loadFiles returns the embedded files, keyed by URL path.
+func loadFiles() map[string]file {
 	files := make(map[string]file)
 	loadDir(files, "site", prefix, prefix)
 	loadDir(files, "console", prefix+"console/", consolePath)
 	return files
 }
 
-// loadDir adds a directory's files below mount, and its index.html at index.
-func loadDir(files map[string]file, dir, mount, index string) {
+// loadDir adds a directory's files under the URL path mountPath. Its index.html is served at indexPath instead.
+func loadDir(files map[string]file, dir, mountPath, indexPath string) {
 	entries, err := site.ReadDir(dir)
 	if err != nil {
 		panic(fmt.Sprintf("list UI assets: %v", err)) // they are embedded in the binary
@@ -101,11 +101,11 @@ func loadDir(files map[string]file, dir, mount, index string) {
 			panic(fmt.Sprintf("read UI asset %s: %v", e.Name(), err))
 		}
 		sum := sha256.Sum256(content)
-		at := mount + e.Name()
+		urlPath := mountPath + e.Name()
 		if e.Name() == "index.html" {
-			at = index
+			urlPath = indexPath
 		}
-		files[at] = file{
+		files[urlPath] = file{
 			content:     content,
 			contentType: contentTypes[path.Ext(e.Name())],
 			etag:        `"` + hex.EncodeToString(sum[:8]) + `"`,

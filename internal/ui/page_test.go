@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func get(t *testing.T, method, path string, header http.Header) *http.Response {
+func serveRequest(t *testing.T, method, path string, header http.Header) *http.Response {
 	t.Helper()
 	r := httptest.NewRequest(method, path, nil)
 	for name, values := range header {
@@ -38,7 +38,7 @@ func TestHandler_ServesFiles(t *testing.T) {
 		{"GET", "/ui/../page.go", 404, "text/plain; charset=utf-8"},
 		{"POST", "/ui/", 405, "text/plain; charset=utf-8"},
 	} {
-		got := get(t, tc.method, tc.path, nil)
+		got := serveRequest(t, tc.method, tc.path, nil)
 		if got.StatusCode != tc.status || got.Header.Get("Content-Type") != tc.contentType {
 			t.Errorf("%s %s: %d, %q; want %d, %q", tc.method, tc.path, got.StatusCode, got.Header.Get("Content-Type"), tc.status, tc.contentType)
 		}
@@ -47,7 +47,7 @@ func TestHandler_ServesFiles(t *testing.T) {
 
 func TestHandler_SetsSecurityHeaders(t *testing.T) {
 	for _, path := range []string{"/ui/", "/ui/page.js", "/ui/nothing"} {
-		h := get(t, "GET", path, nil).Header
+		h := serveRequest(t, "GET", path, nil).Header
 		policy := h.Get("Content-Security-Policy")
 		if !strings.HasPrefix(policy, "default-src 'none'; script-src 'self'; style-src 'self';") || strings.Contains(policy, "unsafe") {
 			t.Errorf("%s: Content-Security-Policy: %s", path, policy)
@@ -61,29 +61,29 @@ func TestHandler_SetsSecurityHeaders(t *testing.T) {
 }
 
 func TestHandler_SupportsETags(t *testing.T) {
-	first := get(t, "GET", "/ui/page.js", nil)
-	again := get(t, "GET", "/ui/page.js", http.Header{"If-None-Match": {first.Header.Get("ETag")}})
+	first := serveRequest(t, "GET", "/ui/page.js", nil)
+	again := serveRequest(t, "GET", "/ui/page.js", http.Header{"If-None-Match": {first.Header.Get("ETag")}})
 	if again.StatusCode != http.StatusNotModified {
-		t.Errorf("asked again with its ETag %q: %d, want 304", first.Header.Get("ETag"), again.StatusCode)
+		t.Errorf("status with If-None-Match %q = %d, want 304", first.Header.Get("ETag"), again.StatusCode)
 	}
-	if other := get(t, "GET", "/ui/style.css", nil).Header.Get("ETag"); other == first.Header.Get("ETag") {
+	if other := serveRequest(t, "GET", "/ui/style.css", nil).Header.Get("ETag"); other == first.Header.Get("ETag") {
 		t.Errorf("two files have the ETag %s", other)
 	}
 }
 
 // Without this test, users would be the first to notice a missing file, or content that the Content-Security-Policy blocks.
 func TestAssets_ReferenceOnlyEmbeddedFiles(t *testing.T) {
-	files := load()
+	files := loadFiles()
 	names := regexp.MustCompile(`(?:src=|href=|from )"([^" ]+)"`)
 	for path, f := range files {
 		for _, m := range names.FindAllSubmatch(f.content, -1) {
 			target := (&url.URL{Path: path}).ResolveReference(&url.URL{Path: string(m[1])})
 			if _, ok := files[target.Path]; !ok {
-				t.Errorf("%s names %s, which is not there", path, m[1])
+				t.Errorf("%s refers to %s, which is not embedded", path, m[1])
 			}
 		}
 		if inline := regexp.MustCompile(`\sstyle="|<style|\son[a-z]+="|innerHTML|https?://[^w]`).Find(f.content); inline != nil {
-			t.Errorf("%s has %q", path, inline)
+			t.Errorf("%s has %q, which the Content-Security-Policy blocks", path, inline)
 		}
 	}
 }

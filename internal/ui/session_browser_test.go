@@ -42,21 +42,22 @@ func script(format string, args ...any) uitest.Action {
 	return chromedp.Evaluate[chromedp.Void](fmt.Sprintf(format, args...))
 }
 
-// nothingPrivate waits until no element, hidden or not, and no storage holds any data of the tenant "first".
-var nothingPrivate = uitest.Until(`document.readyState === "complete" &&
+// awaitNoPrivateData waits until no element, hidden or not, and no storage holds any data of the tenant "first".
+var awaitNoPrivateData = uitest.Until(`document.readyState === "complete" &&
 	!/private|secret-first/.test([document.body.textContent, ...Object.values(sessionStorage),
 		...[...document.querySelectorAll("input, textarea")].map((field) => field.value)].join())`)
 
-func stores(secret string) uitest.Action {
+// awaitStoredSecret waits until session storage holds exactly the secret, and nothing is stored elsewhere.
+func awaitStoredSecret(secret string) uitest.Action {
 	return uitest.Until(fmt.Sprintf(`Object.values(sessionStorage).join() === %q && localStorage.length === 0 && document.cookie === ""`, secret))
 }
 
-func noSecretInHistory(t *testing.T) uitest.Action {
+func checkNoSecretInHistory(t *testing.T) uitest.Action {
 	return chromedp.Func(func(ctx context.Context, page *chromedp.Target) error {
 		history, err := chromedp.NavigationEntries()(ctx, page)
 		for _, entry := range history.Entries {
 			if strings.Contains(entry.URL, "secret") {
-				t.Errorf("the history has %s", entry.URL)
+				t.Errorf("the browser history has a secret in %s", entry.URL)
 			}
 		}
 		return err
@@ -64,39 +65,39 @@ func noSecretInHistory(t *testing.T) uitest.Action {
 }
 
 func TestSession_SignInAndOut(t *testing.T) {
-	do := open(t, withTenants(t))
-	do(uitest.SignIn("wrong"), uitest.Shows("#token-error", "not valid"), stores(""), uitest.Shot(shots("session"), "invalid"),
-		uitest.SignIn("secret-first"), uitest.Shows("#account", "Tenant first"), uitest.Until(uitest.Card("A private kite")), stores("secret-first"),
-		uitest.Write("A private draft"), uitest.Shot(shots("session"), "tenant"),
-		uitest.On(uitest.Phone), uitest.Shot(shots("session"), "phone"), uitest.On(uitest.Desktop),
-		uitest.Click("#account", "Sign out"), uitest.Shows("#token:not([hidden])", "Access token"), nothingPrivate, stores(""),
+	do := openPage(t, withTenants(t))
+	do(uitest.SignIn("wrong"), uitest.Shows("#token-error", "not valid"), awaitStoredSecret(""), uitest.Shot(screenshotDir("session"), "invalid"),
+		uitest.SignIn("secret-first"), uitest.Shows("#account", "Tenant first"), uitest.Until(uitest.Card("A private kite")), awaitStoredSecret("secret-first"),
+		uitest.Write("A private draft"), uitest.Shot(screenshotDir("session"), "tenant"),
+		uitest.On(uitest.Phone), uitest.Shot(screenshotDir("session"), "phone"), uitest.On(uitest.Desktop),
+		uitest.Click("#account", "Sign out"), uitest.Shows("#token:not([hidden])", "Access token"), awaitNoPrivateData, awaitStoredSecret(""),
 		uitest.Absent("#token-error:not([hidden]), #account:not([hidden])"))
 }
 
 func TestSession_NoAccountWithoutAuthentication(t *testing.T) {
-	open(t, newFakeServer(t, time.Hour))(uitest.SignIn(""), uitest.Absent("#account:not([hidden])"))
+	openPage(t, newFakeServer(t, time.Hour))(uitest.SignIn(""), uitest.Absent("#account:not([hidden])"))
 }
 
-func TestSession_NothingPassesToTheNextToken(t *testing.T) {
+func TestSession_LeaksNoDataToTheNextToken(t *testing.T) {
 	for name, end := range map[string]func(*fakeServer, func(...uitest.Action)){
 		"revoked while idle": func(s *fakeServer, do func(...uitest.Action)) {
 			s.revoke("secret-first")
-			do(uitest.Shows("#token-error", "revoked"), nothingPrivate, uitest.SignIn("secret-second"))
+			do(uitest.Shows("#token-error", "revoked"), awaitNoPrivateData, uitest.SignIn("secret-second"))
 		},
 		"revoked before a submission": func(s *fakeServer, do func(...uitest.Action)) {
 			s.revoke("secret-first")
 			do(uitest.Submit(), uitest.SignIn("secret-second"))
 		},
 		"signed out during retries": func(s *fakeServer, do func(...uitest.Action)) {
-			s.locked(func() { s.refuse["POST /v1/videos"] = refusal{503, "no leader is known", ""} })
-			do(uitest.Submit(), shows("#composer .waiting"), uitest.Click("#account", "Sign out"))
-			s.locked(func() { clear(s.refuse) })
+			s.locked(func() { s.refusals["POST /v1/videos"] = refusal{503, "no leader is known", ""} })
+			do(uitest.Submit(), awaitVisible("#composer .waiting"), uitest.Click("#account", "Sign out"))
+			s.locked(func() { clear(s.refusals) })
 			do(uitest.SignIn("secret-second"))
 		},
 		"link during retries": func(s *fakeServer, do func(...uitest.Action)) {
-			s.locked(func() { s.refuse["POST /v1/videos"] = refusal{503, "no leader is known", ""} })
-			do(uitest.Submit(), shows("#composer .waiting"), script(`location.hash = "token=secret-second"`), uitest.Shows("#account", "second"))
-			s.locked(func() { clear(s.refuse) })
+			s.locked(func() { s.refusals["POST /v1/videos"] = refusal{503, "no leader is known", ""} })
+			do(uitest.Submit(), awaitVisible("#composer .waiting"), script(`location.hash = "token=secret-second"`), uitest.Shows("#account", "second"))
+			s.locked(func() { clear(s.refusals) })
 		},
 		"back from the console": func(s *fakeServer, do func(...uitest.Action)) {
 			do(script(`location.assign("/ui/cluster/shares")`), uitest.Click("#session", "Sign out"), uitest.SignIn("secret-second"),
@@ -109,11 +110,11 @@ func TestSession_NothingPassesToTheNextToken(t *testing.T) {
 			if err := os.WriteFile(picture, s.thumbnail, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			do := open(t, s)
+			do := openPage(t, s)
 			do(uitest.SignIn("secret-first"), uitest.Until(uitest.Card("A private kite")), uitest.Write("A private draft"),
 				chromedp.SetUploadFiles(chromedp.ID("input_reference"), []string{picture}))
 			end(s, do)
-			do(uitest.Shows("#account", "Tenant second"), uitest.Until(uitest.Card("A balloon")), nothingPrivate,
+			do(uitest.Shows("#account", "Tenant second"), uitest.Until(uitest.Card("A balloon")), awaitNoPrivateData,
 				uitest.Write("A boat"), uitest.Submit(), uitest.Until(uitest.Card("A boat")))
 			s.locked(func() {
 				if made := s.videos[2].fields; len(s.videos) != 3 || made["prompt"] != "A boat" || made["input_reference"] != nil {
@@ -124,32 +125,32 @@ func TestSession_NothingPassesToTheNextToken(t *testing.T) {
 	}
 }
 
-func TestSession_ATokenWithoutVideosIsKeptUntilAnotherIsEntered(t *testing.T) {
-	do := open(t, withTenants(t))
-	do(uitest.SignIn("secret-viewer"), uitest.Shows("#token-error", "viewer"), stores("secret-viewer"), uitest.Shot(shots("session"), "viewer"),
+func TestSession_KeepsTokenWithoutVideoAccessUntilReplaced(t *testing.T) {
+	do := openPage(t, withTenants(t))
+	do(uitest.SignIn("secret-viewer"), uitest.Shows("#token-error", "viewer"), awaitStoredSecret("secret-viewer"), uitest.Shot(screenshotDir("session"), "viewer"),
 		uitest.SignIn("secret-gangs"), uitest.Shows("#token-error", "scope"),
 		uitest.SignIn("secret-second"), uitest.Until(uitest.Card("A balloon")))
 }
 
-func TestSession_TheConsoleKeepsATokenForVideos(t *testing.T) {
-	do := open(t, withTenants(t))
+func TestSession_ConsoleKeepsVideoScopedToken(t *testing.T) {
+	do := openPage(t, withTenants(t))
 	do(uitest.SignIn("secret-videos"), uitest.Until(uitest.Card("A private kite")), uitest.Click(".mark", "Console"),
-		uitest.Shows(".sign-in", "scope"), uitest.Shot(shots("session"), "console-scope"),
+		uitest.Shows(".sign-in", "scope"), uitest.Shot(screenshotDir("session"), "console-scope"),
 		uitest.Click(".sign-in", "Go to the video page"), uitest.Until(uitest.Card("A private kite")))
 }
 
-func TestSession_ARevocationClosesTheConsolesDialog(t *testing.T) {
+func TestSession_RevocationClosesConsoleDialog(t *testing.T) {
 	s := withTenants(t)
-	do := open(t, s)
+	do := openPage(t, s)
 	do(chromedp.Navigate(s.URL+"/ui/cluster/shares#token=secret-operator"), uitest.Click("#session", "?"), uitest.Shows("dialog", "Keyboard"))
 	s.revoke("secret-operator")
-	do(uitest.Shows("h1", "Sign in"), uitest.Absent("dialog, table"), stores(""), uitest.SignIn("secret-second"), uitest.Shows("#session", "Live"))
+	do(uitest.Shows("h1", "Sign in"), uitest.Absent("dialog, table"), awaitStoredSecret(""), uitest.SignIn("secret-second"), uitest.Shows("#session", "Live"))
 }
 
-func TestSession_ALinkSignsIn(t *testing.T) {
+func TestSession_SignsInFromURLFragment(t *testing.T) {
 	for page, signedIn := range map[string]uitest.Action{
 		"/ui/": chromedp.Steps(uitest.Shows("#account", "Operator"), uitest.Shows(".line", "Tenant first"), uitest.Shows(".line", "Tenant second"),
-			uitest.Shot(shots("session"), "operator")),
+			uitest.Shot(screenshotDir("session"), "operator")),
 		"/ui/cluster/shares?tier=a": uitest.Shows("#session", "Live"),
 	} {
 		for tab, prepare := range map[string]func(url string) uitest.Action{
@@ -165,8 +166,8 @@ func TestSession_ALinkSignsIn(t *testing.T) {
 			t.Run(page+" "+tab, func(t *testing.T) {
 				s := withTenants(t)
 				url := s.URL + page
-				open(t, s)(prepare(url), script(`location.assign(%q)`, url+"#token=secret-operator"), signedIn, stores("secret-operator"),
-					uitest.Until(fmt.Sprintf(`location.href === %q`, url)), noSecretInHistory(t))
+				openPage(t, s)(prepare(url), script(`location.assign(%q)`, url+"#token=secret-operator"), signedIn, awaitStoredSecret("secret-operator"),
+					uitest.Until(fmt.Sprintf(`location.href === %q`, url)), checkNoSecretInHistory(t))
 			})
 		}
 	}

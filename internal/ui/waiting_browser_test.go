@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/ui/uitest"
 )
 
-func cardMatches(prompt, pattern string) uitest.Action {
+func awaitCardText(prompt, pattern string) uitest.Action {
 	return uitest.Until(fmt.Sprintf(`new RegExp(%q).test(%s?.querySelector(".now").textContent.replace(/\s+/g, " ").trim())`, pattern, uitest.Card(prompt)))
 }
 
@@ -39,24 +39,24 @@ func TestWaiting_LongQueue(t *testing.T) {
 	s.estimate = func(object) client.Estimate {
 		return client.Estimate{RunSeconds: 30, Cost: client.Amount{Amount: "0.1200", Currency: "USD"}, QueuePosition: 35, ExpectedStart: start}
 	}
-	do := open(t, s)
-	do(cardMatches("Kite 31", `^Position 31 in the queue Starts in about (19|20) min\.$`),
-		cardMatches("Loading", `^Loading the model Ready at about`),
-		cardMatches("No forecast", `^Position 32 in the queue No start time is known yet\.$`),
-		cardMatches("Soon", `s\. Waiting for GPUs\.$`),
-		cardMatches("Late", `before its deadline`),
+	do := openPage(t, s)
+	do(awaitCardText("Kite 31", `^Position 31 in the queue Starts in about (19|20) min\.$`),
+		awaitCardText("Loading", `^Loading the model Ready at about`),
+		awaitCardText("No forecast", `^Position 32 in the queue No start time is known yet\.$`),
+		awaitCardText("Soon", `s\. Waiting for GPUs\.$`),
+		awaitCardText("Late", `before its deadline`),
 		uitest.Until(uitest.Card("Late")+`.querySelector(".warnings:not([hidden])")?.textContent === "Mostly black."`),
-		uitest.Write("A boat"), hasText("estimate", "(position 35)"), uitest.Shot(shots("states"), "queue"))
+		uitest.Write("A boat"), awaitText("estimate", "(position 35)"), uitest.Shot(screenshotDir("states"), "queue"))
 
 	// The countdown needs no updates from the server.
-	s.locked(func() { s.refuse["GET /v1/videos"] = refusal{503, "no leader is known", ""} })
+	s.locked(func() { s.refusals["GET /v1/videos"] = refusal{503, "no leader is known", ""} })
 	note := uitest.Card("Soon") + `.querySelector(".note").textContent`
 	do(chromedp.Evaluate[chromedp.Void](`void (window.before = `+note+`)`), uitest.Until(note+` !== before`))
 
 	// A wrong local clock is corrected by the next response, which also moves the queue.
 	do(chromedp.Evaluate[chromedp.Void](`{ const now = Date.now; Date.now = () => now() + 3600e3; }`))
-	s.locked(func() { clear(s.refuse); late.fields["queue_position"] = 3 })
-	do(chromedp.Evaluate[chromedp.Void](`void dispatchEvent(new Event("online"))`), cardMatches("Late", `^Position 3 in the queue Starts in about (19|20) min`))
+	s.locked(func() { clear(s.refusals); late.fields["queue_position"] = 3 })
+	do(chromedp.Evaluate[chromedp.Void](`void dispatchEvent(new Event("online"))`), awaitCardText("Late", `^Position 3 in the queue Starts in about (19|20) min`))
 	s.locked(func() {
 		if s.maxStreams != 1 {
 			t.Errorf("%d streams were open at once, want one, for the video that is loading", s.maxStreams)

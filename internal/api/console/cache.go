@@ -9,11 +9,12 @@ import (
 )
 
 const (
-	// A snapshot's lifetime grows with its cost, which keeps its share of the leader's time constant.
+	// A snapshot's lifetime grows with the number of nodes and gangs, and so with its cost. Snapshots then take a
+	// constant share of the leader's time.
 	minLifetime     = 500 * time.Millisecond
-	lifetimePerItem = 250 * time.Microsecond // per node and gang
+	lifetimePerItem = 250 * time.Microsecond // for each node and each gang
 
-	takeTimeout = 10 * time.Second
+	snapshotTimeout = 10 * time.Second
 )
 
 // Lifetime is how long the snapshot is served.
@@ -21,10 +22,10 @@ func (s *Snapshot) Lifetime() time.Duration {
 	return max(minLifetime, time.Duration(len(s.nodes)+len(s.gangs))*lifetimePerItem)
 }
 
-// Cache takes snapshots on demand. Without viewers, it does no work and holds no memory.
+// Cache takes snapshots on demand. While nobody uses the console, it does no work and holds no memory.
 type Cache struct {
 	source  Source
-	taking  singleflight.Group
+	loads   singleflight.Group
 	current atomic.Pointer[Snapshot]
 }
 
@@ -34,21 +35,22 @@ func NewCache(source Source) *Cache { return &Cache{source: source} }
 // Get returns the current snapshot. Concurrent callers wait for the same new one.
 func (c *Cache) Get(ctx context.Context) (*Snapshot, error) {
 	select {
-	case result := <-c.taking.DoChan("", func() (any, error) { return c.load() }):
+	case result := <-c.loads.DoChan("", func() (any, error) { return c.load() }):
 		return result.Val.(*Snapshot), result.Err
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-// load takes a snapshot with its own context, so that a viewer who disconnects does not fail the others.
+// load returns the cached snapshot, or takes a new one. It uses its own context, so that one client's disconnect does
+// not fail the others.
 func (c *Cache) load() (*Snapshot, error) {
 	if s := c.current.Load(); s != nil {
 		return s, nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), takeTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), snapshotTimeout)
 	defer cancel()
-	s, err := take(ctx, c.source)
+	s, err := takeSnapshot(ctx, c.source)
 	if err != nil {
 		return nil, err
 	}

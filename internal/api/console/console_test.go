@@ -42,21 +42,21 @@ func (f *fakeSource) Overview(ctx context.Context) (ganginfo.Overview, error) {
 
 func snapshotOf(t *testing.T, f *fakeSource) *Snapshot {
 	t.Helper()
-	s, err := take(t.Context(), f)
+	s, err := takeSnapshot(t.Context(), f)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return s
 }
 
-func TestViewersShareOneSnapshot(t *testing.T) {
+func TestCache_CallersShareOneSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		source := &fakeSource{delay: time.Second}
 		cache := NewCache(source)
-		impatient, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		shortCtx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
-		if _, err := cache.Get(impatient); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("a viewer who left got %v", err)
+		if _, err := cache.Get(shortCtx); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("a caller that timed out got %v, want DeadlineExceeded", err)
 		}
 		for _, want := range []int{1, 1, 2} {
 			var viewers sync.WaitGroup
@@ -76,11 +76,11 @@ func TestViewersShareOneSnapshot(t *testing.T) {
 	})
 }
 
-func TestErrorsAreNotCached(t *testing.T) {
+func TestCache_DoesNotCacheErrors(t *testing.T) {
 	source := &fakeSource{err: gang.ErrNotLeading}
 	cache := NewCache(source)
 	if _, err := cache.Get(t.Context()); !errors.Is(err, gang.ErrNotLeading) {
-		t.Errorf("got %v", err)
+		t.Errorf("Get = %v, want ErrNotLeading", err)
 	}
 	source.err = nil
 	if _, err := cache.Get(t.Context()); err != nil {
@@ -88,7 +88,7 @@ func TestErrorsAreNotCached(t *testing.T) {
 	}
 }
 
-func TestMapClassifiesGPUsAndHidesOtherTenants(t *testing.T) {
+func TestMap_ClassifiesGPUsAndHidesOtherTenants(t *testing.T) {
 	s := snapshotOf(t, &fakeSource{
 		gangs: []ganginfo.Summary{{ID: "a", Tenant: "acme", State: gang.Running, Model: "wan"}, {ID: "b", Tenant: "other", State: gang.Launching}},
 		nodes: []client.NodeStatus{
@@ -107,11 +107,11 @@ func TestMapClassifiesGPUsAndHidesOtherTenants(t *testing.T) {
 	}
 	const own = `{"nodes":[{"name":"n0","gpus":[0,1,1,1,1,1,1]}],"uses":[{"state":"running","gang":"a","tenant":"acme","model":"wan"},{"state":"hidden"}]}`
 	if got, err := s.Map("acme"); err != nil || string(got.JSON) != own {
-		t.Errorf("a tenant's map: %s, %v", got.JSON, err)
+		t.Errorf("a tenant's map = %s, %v; want only its own gang, with the other GPUs hidden", got.JSON, err)
 	}
 }
 
-func TestGangsAreFilteredAndPagedInQueueOrder(t *testing.T) {
+func TestGangs_AreFilteredAndPagedInQueueOrder(t *testing.T) {
 	gangs := []ganginfo.Summary{
 		{ID: "done", Tenant: "acme", State: gang.Failed},
 		{ID: "retry", Tenant: "acme", State: gang.Queued, Code: client.WaitBackoff},

@@ -15,7 +15,7 @@ const PageSize = 50
 // Phase groups gang states.
 type Phase int
 
-// Phases, in table order.
+// The phases, in the order in which the console's table lists them.
 const (
 	AnyPhase Phase = iota
 	Placed
@@ -46,7 +46,7 @@ func tableOrder(a, b *ganginfo.Summary) int {
 	)
 }
 
-func visible(g *ganginfo.Summary, tenant string) bool { return tenant == "" || g.Tenant == tenant }
+func isVisible(g *ganginfo.Summary, tenant string) bool { return tenant == "" || g.Tenant == tenant }
 
 // Filter selects gangs. Zero fields match all.
 type Filter struct {
@@ -60,7 +60,7 @@ type Filter struct {
 }
 
 func (f Filter) matches(g *ganginfo.Summary) bool {
-	return (f.Phase == AnyPhase || phaseOf(g) == f.Phase) && visible(g, f.Tenant) &&
+	return (f.Phase == AnyPhase || phaseOf(g) == f.Phase) && isVisible(g, f.Tenant) &&
 		(f.Tier == "" || g.Tier == f.Tier) && (f.Code == "" || g.Code == f.Code) &&
 		(strings.Contains(string(g.ID), f.Search) || strings.Contains(g.Template, f.Search) ||
 			strings.Contains(g.Model, f.Search) || string(g.State) == f.Search)
@@ -70,7 +70,7 @@ func (f Filter) matches(g *ganginfo.Summary) bool {
 func (s *Snapshot) Gangs(tenant string, f Filter) (gangs []*ganginfo.Summary, page, total int) {
 	page = 1
 	for _, g := range s.gangs {
-		if !visible(g, tenant) || !f.matches(g) {
+		if !isVisible(g, tenant) || !f.matches(g) {
 			continue
 		}
 		total++
@@ -106,7 +106,7 @@ func (s *Snapshot) Counts(tenant string) GangCounts {
 func (s *Snapshot) count(tenant string) GangCounts {
 	c := GangCounts{Reasons: make(map[string]int)}
 	for _, g := range s.gangs {
-		if !visible(g, tenant) {
+		if !isVisible(g, tenant) {
 			continue
 		}
 		switch phaseOf(g) {

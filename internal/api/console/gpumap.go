@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// GPUMap says what each GPU is doing. GPUs with the same use share one entry.
+// GPUMap describes what each GPU is doing. GPUs with the same use share one entry in Uses.
 type GPUMap struct {
 	Nodes []MapNode `json:"nodes" jsonschema:"For a tenant, only the nodes that run its gangs"`
 	Uses  []GPUUse  `json:"uses"`
@@ -30,11 +30,12 @@ type MapNode struct {
 	Load     []GPULoad `json:"load,omitempty" jsonschema:"For each GPU, its utilization in percent, memory use in MiB, temperature in Celsius and power in watts; -1 if unknown or hidden"`
 }
 
-// GPULoad is a GPU's telemetry in a compact form.
+// GPULoad is a GPU's telemetry in a compact form: utilization in percent, memory in MiB, degrees Celsius and watts.
 type GPULoad [4]int
 
-// loads returns nil if the node has no samples. A tenant sees only those of its own gangs' work.
-func (s *Snapshot) loads(n *client.NodeStatus, tenant string) []GPULoad {
+// gpuLoads returns the telemetry of each of a node's GPUs, or nil if the node has no samples. A tenant sees only the
+// samples taken while its own gangs ran.
+func (s *Snapshot) gpuLoads(n *client.NodeStatus, tenant string) []GPULoad {
 	if n.Telemetry == nil {
 		return nil
 	}
@@ -91,25 +92,25 @@ func (s *Snapshot) Map(tenant string) (Document, error) {
 func (s *Snapshot) gpuMap(tenant string) GPUMap {
 	out := GPUMap{Nodes: []MapNode{}, Uses: []GPUUse{}}
 	indexes := make(map[GPUUse]int)
-	names := make(map[string]int, len(s.nodes))
+	nameCounts := make(map[string]int, len(s.nodes))
 	for i := range s.nodes {
-		names[s.nodes[i].Name]++
+		nameCounts[s.nodes[i].Name]++
 	}
 	for i := range s.nodes {
 		n := &s.nodes[i]
-		if len(n.GPUs) == 0 || tenant != "" && !s.hosts(n, tenant) {
+		if len(n.GPUs) == 0 || tenant != "" && !s.hostsTenant(n, tenant) {
 			continue
 		}
-		node := MapNode{Name: cmp.Or(n.Name, n.ID), Domains: n.Domains, GPUModel: n.GPUs[0].Model, GPUs: make([]int, len(n.GPUs)), Load: s.loads(n, tenant)}
-		if names[n.Name] > 1 {
+		node := MapNode{Name: cmp.Or(n.Name, n.ID), Domains: n.Domains, GPUModel: n.GPUs[0].Model, GPUs: make([]int, len(n.GPUs)), Load: s.gpuLoads(n, tenant)}
+		if nameCounts[n.Name] > 1 {
 			node.ID = n.ID
 		}
 		if tenant == "" {
 			node.State = string(n.State)
-			node.Why = gang.WithoutQuotes(n.Why) // viewers get the same compressed document
+			node.Why = gang.WithoutQuotes(n.Why) // viewerResponse cannot filter the compressed document, which viewers get too
 		}
 		for j := range n.GPUs {
-			use := s.use(n, &n.GPUs[j]).seenBy(tenant)
+			use := s.gpuUse(n, &n.GPUs[j]).seenBy(tenant)
 			index, known := indexes[use]
 			if !known {
 				index = len(out.Uses)
@@ -123,7 +124,7 @@ func (s *Snapshot) gpuMap(tenant string) GPUMap {
 	return out
 }
 
-func (s *Snapshot) hosts(n *client.NodeStatus, tenant string) bool {
+func (s *Snapshot) hostsTenant(n *client.NodeStatus, tenant string) bool {
 	return slices.ContainsFunc(n.GPUs, func(gpu client.GPUStatus) bool {
 		g := s.placed[gang.ID(gpu.Gang)]
 		return g != nil && g.Tenant == tenant
@@ -141,8 +142,8 @@ func (u GPUUse) seenBy(tenant string) GPUUse {
 	return GPUUse{State: "hidden"}
 }
 
-func (s *Snapshot) use(n *client.NodeStatus, gpu *client.GPUStatus) GPUUse {
-	use := GPUUse{State: "free", Health: s.health(n, gpu), Gang: gpu.Gang}
+func (s *Snapshot) gpuUse(n *client.NodeStatus, gpu *client.GPUStatus) GPUUse {
+	use := GPUUse{State: "free", Health: s.gpuHealth(n, gpu), Gang: gpu.Gang}
 	switch g := s.placed[gang.ID(gpu.Gang)]; {
 	case g != nil:
 		use.State = activity(g.State)
@@ -171,7 +172,7 @@ func activity(state gang.State) string {
 	return "stopping"
 }
 
-func (s *Snapshot) health(n *client.NodeStatus, gpu *client.GPUStatus) string {
+func (s *Snapshot) gpuHealth(n *client.NodeStatus, gpu *client.GPUStatus) string {
 	switch {
 	case s.quarantined[gpu.UUID]:
 		return "quarantined"

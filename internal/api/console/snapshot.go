@@ -32,19 +32,19 @@ type Snapshot struct {
 	Conditions  []ganginfo.Condition
 
 	nodes       []client.NodeStatus
-	gangs       []*ganginfo.Summary // in table order
+	gangs       []*ganginfo.Summary // sorted by tableOrder
 	placed      map[gang.ID]*ganginfo.Summary
 	warmModels  map[gang.LaneID]string
 	quarantined map[string]bool
 
-	// The unrestricted views are computed once.
+	// The views of the whole cluster are computed once, on first use.
 	fullCounts func() GangCounts
 	fullMap    func() (Document, error)
 }
 
-// take builds a snapshot. It reads each part with a separate request to the leader's loop, so that submissions can be
-// handled in between.
-func take(ctx context.Context, source Source) (*Snapshot, error) {
+// takeSnapshot builds a snapshot. It reads each part with a separate request to the leader's loop, so that
+// submissions can be handled in between.
+func takeSnapshot(ctx context.Context, source Source) (*Snapshot, error) {
 	s := &Snapshot{}
 	var err error
 	s.nodes, err = source.Nodes(ctx)
@@ -72,12 +72,12 @@ func take(ctx context.Context, source Source) (*Snapshot, error) {
 		return nil, err
 	}
 	qualifyDomains(s.nodes)
-	s.index(overview)
+	s.buildIndexes(overview)
 	return s, nil
 }
 
-// qualifyDomains puts the datacenter before each node's domains if there are several, because
-// they may use the same names.
+// qualifyDomains puts the datacenter before each node's topology domains if the GPU nodes span several datacenters.
+// Different datacenters may use the same domain names.
 func qualifyDomains(nodes []client.NodeStatus) {
 	first := slices.IndexFunc(nodes, func(n client.NodeStatus) bool { return len(n.GPUs) > 0 })
 	if !slices.ContainsFunc(nodes, func(n client.NodeStatus) bool { return len(n.GPUs) > 0 && n.Datacenter != nodes[first].Datacenter }) {
@@ -88,7 +88,7 @@ func qualifyDomains(nodes []client.NodeStatus) {
 	}
 }
 
-func (s *Snapshot) index(overview ganginfo.Overview) {
+func (s *Snapshot) buildIndexes(overview ganginfo.Overview) {
 	s.gangs = make([]*ganginfo.Summary, len(overview.Gangs))
 	s.placed = make(map[gang.ID]*ganginfo.Summary)
 	for i := range overview.Gangs {

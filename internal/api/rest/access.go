@@ -4,7 +4,7 @@ import (
 	"github.com/gangd/gangd/internal/auth"
 )
 
-// Access says which roles and which scope may use a route. The zero value admits nobody.
+// Access specifies which roles and which token scope may use a route. The zero value admits nobody.
 type Access int
 
 // The access levels.
@@ -15,25 +15,30 @@ const (
 	// Tenants routes are open to tenants for their own gangs, and to operators for all.
 	Tenants
 	Operators
-	// Linked routes are open to tenants, and to any holder of a signed link. The handler checks the signature.
+	// TenantsOrSignedURL routes are open to tenants and operators, and to any request with a signed URL. The handler
+	// checks the signature.
 	Linked
-	// Viewers is for viewers and operators. Readers adds tenants, for their own gangs. Both
-	// are for GET routes that return no tenant content, such as logs, results or prompts.
+	// Viewers routes are open to viewers and operators. ViewersAndTenants routes are also open to tenants, for their
+	// own gangs. Both levels are for GET routes that return no tenant content, such as logs, results or prompts.
 	Viewers
 	Readers
-	// VideoTenants and VideoReaders are Tenants and Readers for routes of the video API.
+	// VideoTenants and VideoViewersAndTenants admit the same roles as Tenants and ViewersAndTenants. They require the
+	// videos scope instead of the gangs scope.
 	VideoTenants
 	VideoReaders
-	// TenantsOfAnyScope is VideoTenants for routes that also serve gangs. Their handlers check the token's scope.
+	// TenantsOfAnyScope routes are open to tenants and operators, whatever their token's scope. They serve both gangs
+	// and videos, so their handlers check the scope for each object. For error messages, they count as a part of the
+	// video API.
 	TenantsOfAnyScope
-	// ReadersOfAnyScope is Readers for a route that describes only the caller.
+	// ViewersAndTenantsOfAnyScope routes are open to viewers, tenants and operators, whatever their token's scope.
+	// They describe only the caller.
 	ReadersOfAnyScope
 )
 
 // IgnoresScope reports whether a token of any scope may use the route.
 func (a Access) IgnoresScope() bool { return a == TenantsOfAnyScope || a == ReadersOfAnyScope }
 
-// Scope is the API that a route belongs to.
+// Scope returns the API that a route belongs to: gangs or videos.
 func (a Access) Scope() auth.Scope {
 	if a == VideoTenants || a == VideoReaders || a == Linked || a == TenantsOfAnyScope {
 		return auth.ScopeVideos

@@ -9,11 +9,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Streams is what a server's event streams share.
+// Streams holds the settings and state that all of a server's event streams share.
 type Streams struct {
-	// Ping is the interval of keep-alive comments.
+	// PingInterval is the time between keep-alive comments.
 	Ping time.Duration
-	// Closing is closed at shutdown, which would otherwise wait for the streams.
+	// Closing is closed at shutdown, to end the streams. Shutdown would otherwise wait for them.
 	Closing chan struct{}
 	// Count is the number of open streams.
 	Count prometheus.Gauge
@@ -23,11 +23,11 @@ type Streams struct {
 type EventWriter struct {
 	w          http.ResponseWriter
 	controller *http.ResponseController
-	// ID is that of the last event. The next event has the one after it.
+	// ID is the ID of the last event that was sent. The next event gets ID+1.
 	ID uint64
 }
 
-// NewEventWriter continues after lastID, the request's Last-Event-ID.
+// NewEventWriter returns a writer whose event IDs continue after lastID, the request's Last-Event-ID.
 func NewEventWriter(w http.ResponseWriter, lastID string) *EventWriter {
 	id, err := strconv.ParseUint(lastID, 10, 63)
 	if err != nil {
@@ -51,7 +51,7 @@ func (e *EventWriter) Event(kind string, data any) error {
 		return err
 	}
 	e.ID++
-	return e.send("id: %d\nevent: %s\ndata: %s\n", e.ID, kind, body) // body ends its line
+	return e.send("id: %d\nevent: %s\ndata: %s\n", e.ID, kind, body) // body already ends with a newline
 }
 
 // Comment sends a line that clients ignore.

@@ -41,13 +41,13 @@ type contextReader struct {
 }
 
 // Read implements io.Reader.
-func (w *contextReader) Read(p []byte) (n int, err error) {
-	err = context.Cause(w.ctx)
+func (r *contextReader) Read(p []byte) (n int, err error) {
+	err = context.Cause(r.ctx)
 	if err == nil {
-		n, err = w.ReadSeeker.Read(p)
+		n, err = r.ReadSeeker.Read(p)
 	}
 	if err != nil && err != io.EOF {
-		w.err = err
+		r.err = err
 	}
 	return n, err
 }

@@ -41,7 +41,7 @@ func ReadJSON(r *http.Request, into any, shape string) error {
 	return nil
 }
 
-// EndOfJSON returns an error unless only white space is left, because a second value would be ignored.
+// EndOfJSON returns an error unless only white space is left. Without this check, a second value would be silently ignored.
 func EndOfJSON(in *json.Decoder) error {
 	_, err := in.Token()
 	if err == io.EOF {
@@ -59,7 +59,7 @@ func Encode(value any) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// Incomplete says why a list may lack archived entries, or returns "".
+// Incomplete returns the reason why a list may lack archived entries, or "" if it is complete.
 func Incomplete(unavailable, indexing bool) client.Incomplete {
 	switch {
 	case unavailable:

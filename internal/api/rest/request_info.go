@@ -8,10 +8,10 @@ import (
 	"github.com/gangd/gangd/internal/auth/audit"
 )
 
-// RequestInfo is what the server knows about a request, for handlers and the audit log.
+// RequestInfo holds the server's information about a request, for handlers and the audit log.
 type RequestInfo struct {
 	Caller auth.Token
-	// ByLink is set if a signed link admitted the request. Caller then has the operator's role, for that file only.
+	// BySignedURL is set if a signed URL admitted the request. Caller then has the operator's role, for that file only.
 	ByLink bool
 	// Scope is the API that the route belongs to.
 	Scope auth.Scope
@@ -19,22 +19,23 @@ type RequestInfo struct {
 	BaseURL string
 	// AllowedOrigin is set if CORS opens the route to the page that sent the request.
 	AllowedOrigin bool
-	// Touched lists the IDs of what the request created or changed.
+	// ChangedIDs lists the objects that the request created or changed, for the audit log.
 	Touched []string
-	// Forwarded is set if the leader answers and audits the request.
+	// Forwarded is set if this agent forwarded the request. The leader then serves and audits it.
 	Forwarded bool
 	// Exec is set for a request to run a command or forward a port, which is audited although its method is GET.
 	Exec *audit.Exec
 }
 
-// IsOperator reports whether the caller may see the causes of failures.
-func (v *RequestInfo) IsOperator() bool { return v.Caller.Role == auth.Operator && !v.ByLink }
+// IsOperator reports whether the caller is an operator, and so may see the causes of failures. A request that a
+// signed URL admitted does not count.
+func (info *RequestInfo) IsOperator() bool { return info.Caller.Role == auth.Operator && !info.ByLink }
 
 type infoKey struct{}
 
-// WithInfo attaches v to a request's context.
-func WithInfo(ctx context.Context, v *RequestInfo) context.Context {
-	return context.WithValue(ctx, infoKey{}, v)
+// WithInfo attaches info to a request's context.
+func WithInfo(ctx context.Context, info *RequestInfo) context.Context {
+	return context.WithValue(ctx, infoKey{}, info)
 }
 
 // InfoOf returns the RequestInfo of a request that has passed access control.

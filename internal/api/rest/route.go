@@ -7,7 +7,7 @@ import (
 // Handler writes the response to a request, or returns an error for the server to send.
 type Handler func(w http.ResponseWriter, r *http.Request) error
 
-// Mode says which agent serves a route, and for how long.
+// Mode specifies which agent serves a route, and for how long.
 type Mode int
 
 // The modes.
@@ -38,11 +38,11 @@ type Route struct {
 	Responses Responses
 	// Params names the query and header parameters, separated by spaces.
 	Params string
-	// Errors lists error statuses besides those of every route.
+	// Errors lists the route's error statuses, other than those that every route can return.
 	Errors []int
 }
 
-// Responses holds a value of each response's type, by status. Nil means no body.
+// Responses maps each HTTP status to a value of the response's type. A nil value means no body.
 type Responses map[int]any
 
 // Form describes a body that is JSON or a multipart form with the fields of Of.

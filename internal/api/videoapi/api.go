@@ -22,10 +22,10 @@ type Service interface {
 	// Create returns once the video is durable.
 	Create(ctx context.Context, sub video.Submission) (video.View, video.Receipt, error)
 	// Cancel also reports whether cancellation had already been requested.
-	Cancel(ctx context.Context, id video.ID) (v video.View, before bool, err error)
+	Cancel(ctx context.Context, id video.ID) (v video.View, replayed bool, err error)
 	Delete(ctx context.Context, id video.ID) error
 	Video(ctx context.Context, id video.ID) (video.View, error)
-	List(ctx context.Context, want video.ListOptions) (video.Page, error)
+	List(ctx context.Context, opts video.ListOptions) (video.Page, error)
 	// Waits returns the queue position and expected times of each video.
 	Waits(ctx context.Context, videos []video.View) []video.Wait
 	// Validation summarizes the videos that are being validated.
@@ -63,8 +63,8 @@ type API struct {
 	log    hclog.Logger
 	// largeUploads counts the requests with large bodies, and largeUploadsByToken counts them for each token.
 	largeUploads, largeUploadsByToken *connlimit.Counter
-	// presignResumes is when presigning is tried again after a failure, in Unix milliseconds.
-	presignResumes atomic.Int64
+	// presignResumesAt is when presigning is tried again after a failure, in Unix milliseconds.
+	presignResumesAt atomic.Int64
 }
 
 // New returns the API of a video service.

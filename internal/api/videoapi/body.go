@@ -31,12 +31,12 @@ type videoBody struct {
 	catalog *video.Catalog
 	// values holds the built-in fields except images, as JSON.
 	values map[string]json.RawMessage
-	// images are by input name, or firstFrame. imageField is where the first frame came from.
+	// images is keyed by input name, or by firstFrameField. imageField is the field in which the first frame was sent.
 	images     map[string]video.Upload
 	imageField string
-	// deferred holds the fields that depend on the model. The limit of the body bounds their size.
+	// deferred holds the fields that cannot be interpreted until the model is known. The body's size limit bounds their size.
 	deferred []rawField
-	// ignored lists the unknown fields in request order. It includes deferred fields until the model adopts them.
+	// ignored lists the unknown fields in request order. It includes the deferred fields until markUsed removes them.
 	ignored []string
 }
 
@@ -44,7 +44,8 @@ func newVideoBody(catalog *video.Catalog) *videoBody {
 	return &videoBody{catalog: catalog, values: make(map[string]json.RawMessage), images: make(map[string]video.Upload)}
 }
 
-// recognize returns the canonical name of a field. Unless it means the same for all models, it is recorded as ignored.
+// recognize returns the canonical name of a field, and reports whether the field means the same for all models. It
+// adds any other field to the ignored list.
 func (b *videoBody) recognize(name string) (canonical string, common bool) {
 	name = name[:min(len(name), maxFieldNameBytes)]
 	canonical = strings.ToLower(name)
@@ -120,7 +121,7 @@ func (b *videoBody) readForm(form *multipart.Reader) error {
 	objects := make(map[string]map[string]string) // from fields such as metadata[order]
 	for range maxBodyFields + 1 {
 		part, err := form.NextPart()
-		if err == io.EOF { // the error of a truncated form only wraps it
+		if err == io.EOF { // not errors.Is, because the error of a truncated form also wraps io.EOF
 			for name, object := range objects {
 				if err := b.addJSON(name, gang.Encode(object)); err != nil {
 					return err

@@ -39,13 +39,13 @@ func FuzzVideoBody(f *testing.F) {
 		}
 		var r video.Request
 		if err == nil {
-			r, _, err = body.request()
+			r, _, err = body.parseRequest()
 		}
 		if p, ok := errors.AsType[*rest.Problem](err); err != nil && (!ok || p.Status != http.StatusBadRequest) {
-			t.Errorf("not a 400: %v", err)
+			t.Errorf("error = %v, want a 400", err)
 		}
 		if !utf8.ValidString(r.Prompt) || r.Seed != nil && *r.Seed == randomSeed && !r.UnsignedSeed {
-			t.Errorf("read %+v", r)
+			t.Errorf("parsed an invalid prompt or seed: %+v", r)
 		}
 	})
 }

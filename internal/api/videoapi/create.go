@@ -33,7 +33,7 @@ func (s *API) readSubmission(r *http.Request) (sub video.Submission, ignored []s
 	if err != nil {
 		return sub, nil, err
 	}
-	sub.Request, sub.Tenant, err = body.request()
+	sub.Request, sub.Tenant, err = body.parseRequest()
 	if err != nil {
 		return sub, nil, err
 	}
@@ -42,8 +42,8 @@ func (s *API) readSubmission(r *http.Request) (sub video.Submission, ignored []s
 			return sub, nil, rest.Invalid("webhook_url", "%v", err)
 		}
 	}
-	first := body.images[firstFrame]
-	delete(body.images, firstFrame)
+	first := body.images[firstFrameField]
+	delete(body.images, firstFrameField)
 	sub.Image = first.Content
 	sub.ImageType = first.ContentType
 	sub.Images = body.images
@@ -62,7 +62,7 @@ func (s *API) readVideoBody(r *http.Request, into *videoBody) (sub video.Submiss
 		return sub, rest.Invalid("Idempotency-Key", "Idempotency-Key exceeds %d bytes", rest.MaxKeyBytes)
 	}
 	retries, err := strconv.Atoi(r.Header.Get(retryCountHeader))
-	sub.Retry = err == nil && retries > 0 && sub.Key == "" // a key identifies retries by itself
+	sub.Retry = err == nil && retries > 0 && sub.Key == "" // with a key, the key alone identifies retries
 
 	body := &largeBody{Reader: r.Body, reserve: func() error { return s.reserveLargeUpload(r) }}
 	kind, params, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
@@ -82,24 +82,25 @@ func (s *API) readVideoBody(r *http.Request, into *videoBody) (sub video.Submiss
 // can use up to 64 MiB of memory until its response is sent.
 type largeBody struct {
 	io.Reader
-	read    int64
-	reserve func() error
-	// refused is returned by every later read, because buffered readers may drop an error.
-	refused error
+	bytesRead int64
+	reserve   func() error
+	// refusal is the error of a failed reservation. Every later read returns it again, because buffered readers may
+	// drop an error.
+	refusal error
 }
 
 // Read implements io.Reader.
 func (b *largeBody) Read(p []byte) (int, error) {
-	if b.refused != nil {
-		return 0, b.refused
+	if b.refusal != nil {
+		return 0, b.refusal
 	}
 	n, err := b.Reader.Read(p)
-	small := b.read <= config.MaxFileBytes
-	b.read += int64(n)
-	if small && b.read > config.MaxFileBytes {
-		b.refused = b.reserve()
-		if b.refused != nil {
-			return 0, b.refused
+	wasSmall := b.bytesRead <= config.MaxFileBytes
+	b.bytesRead += int64(n)
+	if wasSmall && b.bytesRead > config.MaxFileBytes {
+		b.refusal = b.reserve()
+		if b.refusal != nil {
+			return 0, b.refusal
 		}
 	}
 	return n, err

@@ -9,11 +9,11 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// videoEvents streams a video's updates until it has ended. Event IDs derive from the time of the change, so a client
-// that reconnects with Last-Event-ID gets no duplicates. If it has already received the final event, the response is
-// 204, which stops browsers from reconnecting.
-func (s *API) videoEvents(w http.ResponseWriter, r *http.Request) error {
-	v, err := s.video(r)
+// streamVideoEvents streams a video's updates until it has ended. Event IDs derive from the time of the change, so a
+// client that reconnects with Last-Event-ID gets no duplicates. If the client has already received the final event,
+// the response is 204, which stops browsers from reconnecting.
+func (s *API) streamVideoEvents(w http.ResponseWriter, r *http.Request) error {
+	v, err := s.requestedVideo(r)
 	if err != nil {
 		return err
 	}
@@ -36,14 +36,14 @@ func (s *API) videoEvents(w http.ResponseWriter, r *http.Request) error {
 	defer ping.Stop()
 	var last sentVideo
 	for {
-		v, err = s.video(r)
-		if err != nil { // it was deleted, or another agent leads
+		v, err = s.requestedVideo(r)
+		if err != nil { // the video was deleted, or another agent became the leader
 			return nil
 		}
-		if err := s.videoEvent(out, r, &v, &last); err != nil || v.State.Terminal() {
+		if err := s.sendVideoEvent(out, r, &v, &last); err != nil || v.State.Terminal() {
 			return nil
 		}
-		if !s.nextEvent(r, out, changed, ping.C) {
+		if !s.awaitChange(r, out, changed, ping.C) {
 			return nil
 		}
 	}
@@ -58,8 +58,8 @@ type sentVideo struct {
 	wait video.Wait
 }
 
-// videoEvent sends an event if the video or its wait has changed since the client's last one.
-func (s *API) videoEvent(out *rest.EventWriter, r *http.Request, v *video.View, last *sentVideo) error {
+// sendVideoEvent sends an event if the video or its wait has changed since the client's last event.
+func (s *API) sendVideoEvent(out *rest.EventWriter, r *http.Request, v *video.View, last *sentVideo) error {
 	alreadySent := changedAt(v) <= out.ID && !v.State.Terminal()
 	wait := s.waitOf(r, v)
 	waitChanged := wait.Differs(last.wait, time.Now())
@@ -79,11 +79,11 @@ func (s *API) videoEvent(out *rest.EventWriter, r *http.Request, v *video.View, 
 	} else {
 		out.ID = max(out.ID+1, changedAt(v)) - 1 // Event increments the ID
 	}
-	return out.Event(kind, s.show(r, v, wait))
+	return out.Event(kind, s.videoView(r, v, wait))
 }
 
-// nextEvent waits for a change. It returns false if the stream should end.
-func (s *API) nextEvent(r *http.Request, out *rest.EventWriter, changed <-chan struct{}, ping <-chan time.Time) bool {
+// awaitChange sends keep-alive comments until the video changes. It returns false if the stream should end.
+func (s *API) awaitChange(r *http.Request, out *rest.EventWriter, changed <-chan struct{}, ping <-chan time.Time) bool {
 	for {
 		select {
 		case <-changed:

@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-func showFailure(r *http.Request, f *video.Failure) *client.VideoError {
+func failureView(r *http.Request, f *video.Failure) *client.VideoError {
 	if f == nil {
 		return nil
 	}
@@ -20,12 +20,13 @@ func showFailure(r *http.Request, f *video.Failure) *client.VideoError {
 	return out
 }
 
-// ForCaller replaces the message of a server error or overload on a video route, unless the caller is an operator.
-// The original can name agents, Consul, the blob store or the cluster's load, and becomes the cause.
+// ForCaller returns the problem as the caller may see it. On a video route, it replaces the message of a server error
+// or an overload, unless the caller is an operator. The original message can name agents, Consul, the blob store or
+// the cluster's load, so it is only logged, as the cause.
 func ForCaller(r *http.Request, p *rest.Problem) *rest.Problem {
-	visit := rest.InfoOf(r)
+	info := rest.InfoOf(r)
 	overloaded := p.Code == client.CodeOverloaded
-	if p.Status < http.StatusInternalServerError && !overloaded || visit.Scope != auth.ScopeVideos || visit.IsOperator() {
+	if p.Status < http.StatusInternalServerError && !overloaded || info.Scope != auth.ScopeVideos || info.IsOperator() {
 		return p
 	}
 	public := *p
@@ -41,7 +42,7 @@ func ForCaller(r *http.Request, p *rest.Problem) *rest.Problem {
 	default:
 		public.Message = "internal server error"
 	}
-	if p.Cause == nil && p.Code != client.CodeNotLeading { // a failover would log every request
+	if p.Cause == nil && p.Code != client.CodeNotLeading { // otherwise every request during a failover would be logged
 		public.Cause = p
 	}
 	return &public

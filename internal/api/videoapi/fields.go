@@ -23,19 +23,19 @@ var (
 	sizePattern   = regexp.MustCompile(`^(\d+)\s*[x×*]\s*(\d+)\s*(?:px)?$`)
 )
 
-// randomSeed is how diffusion tools spell "choose a seed".
+// randomSeed is the seed with which diffusion tools request a random one.
 const randomSeed = -1
 
-// request interprets the fields of a request to create a video.
-func (b *videoBody) request() (r video.Request, tenant string, err error) {
+// parseRequest interprets the fields of a request to create a video.
+func (b *videoBody) parseRequest() (r video.Request, tenant string, err error) {
 	err = cmp.Or(
 		b.decode("prompt", &r.Prompt), b.decode("negative_prompt", &r.Negative), b.decode("model", &r.Model),
 		b.decode("tier", &r.Tier), b.decode("tenant", &tenant), b.decode("metadata", &r.Metadata),
-		b.decode("webhook_url", &r.Webhook), b.count("deadline_seconds", &r.DeadlineSeconds, secondUnits...),
-		b.seconds(&r), b.seed(&r), b.size(&r),
+		b.decode("webhook_url", &r.Webhook), b.readCount("deadline_seconds", &r.DeadlineSeconds, secondUnits...),
+		b.readSeconds(&r), b.readSeed(&r), b.readSize(&r),
 	)
 	if err == nil {
-		err = b.modelFields(&r)
+		err = b.readModelFields(&r)
 	}
 	return r, tenant, err
 }
@@ -64,9 +64,9 @@ func (b *videoBody) text(name string) string {
 	return strings.ToLower(strings.TrimSpace(text))
 }
 
-// integer reads a whole number written as 4, 4.0, "4" or with one of the units. It returns nil if
-// the field is absent, null or empty.
-func (b *videoBody) integer(name string, units ...string) (*int64, error) {
+// readInteger reads a whole number written as 4, 4.0, "4" or with one of the units. It returns nil if the field is
+// absent, null or empty.
+func (b *videoBody) readInteger(name string, units ...string) (*int64, error) {
 	text := b.text(name)
 	if text == "" || text == "null" {
 		return nil, nil
@@ -86,18 +86,18 @@ func (b *videoBody) integer(name string, units ...string) (*int64, error) {
 	return nil, rest.Invalid(name, "%s must be an integer, got %.40s", name, b.values[name])
 }
 
-// count reads an integer for which 0 means the default.
-func (b *videoBody) count(name string, into *int, units ...string) error {
-	n, err := b.integer(name, units...)
+// readCount reads an integer for which 0 means the default.
+func (b *videoBody) readCount(name string, into *int, units ...string) error {
+	n, err := b.readInteger(name, units...)
 	if n != nil {
 		*into = int(*n)
 	}
 	return err
 }
 
-func (b *videoBody) seconds(r *video.Request) error {
+func (b *videoBody) readSeconds(r *video.Request) error {
 	var duration int
-	if err := cmp.Or(b.count("seconds", &r.Seconds, secondUnits...), b.count("duration", &duration, secondUnits...)); err != nil {
+	if err := cmp.Or(b.readCount("seconds", &r.Seconds, secondUnits...), b.readCount("duration", &duration, secondUnits...)); err != nil {
 		return err
 	}
 	r.Seconds = cmp.Or(r.Seconds, duration)
@@ -107,8 +107,8 @@ func (b *videoBody) seconds(r *video.Request) error {
 	return nil
 }
 
-// seed takes any signed or unsigned 64-bit integer.
-func (b *videoBody) seed(r *video.Request) error {
+// readSeed reads the seed, which may be any signed or unsigned 64-bit integer.
+func (b *videoBody) readSeed(r *video.Request) error {
 	if m := numberPattern.FindStringSubmatch(b.text("seed")); m != nil && m[3]+m[4] == "" {
 		if n, err := strconv.ParseUint(strings.TrimPrefix(m[2], "+"), 10, 64); err == nil && n > math.MaxInt64 {
 			r.Seed = new(int64(n))
@@ -116,17 +116,17 @@ func (b *videoBody) seed(r *video.Request) error {
 			return nil
 		}
 	}
-	seed, err := b.integer("seed")
+	seed, err := b.readInteger("seed")
 	if seed != nil && *seed != randomSeed {
 		r.Seed = seed
 	}
 	return err
 }
 
-// size reconciles size, width and height. r.Model must be set.
-func (b *videoBody) size(r *video.Request) error {
+// readSize sets r.Size from the fields size, width and height, which must agree. r.Model must be set.
+func (b *videoBody) readSize(r *video.Request) error {
 	var edges video.Size
-	if err := cmp.Or(b.decode("size", &r.Size), b.count("width", &edges.Width, "px"), b.count("height", &edges.Height, "px")); err != nil {
+	if err := cmp.Or(b.decode("size", &r.Size), b.readCount("width", &edges.Width, "px"), b.readCount("height", &edges.Height, "px")); err != nil {
 		return err
 	}
 	var offered []video.Size

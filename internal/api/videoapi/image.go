@@ -15,12 +15,13 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-const firstFrame = "input_reference"
+const firstFrameField = "input_reference"
 
-// imageFields are OpenAI's name for the first frame, and those of other video APIs.
-var imageFields = []string{firstFrame, "image", "image_url"}
+// imageFields lists the accepted names of the first frame's field: OpenAI's, and those of other video APIs.
+var imageFields = []string{firstFrameField, "image", "image_url"}
 
-// readPart reads a form field that may be an image. It reads one byte more than an image may have.
+// readPart reads a form field that may be an image. It reads one byte more than the limit, so that the caller can
+// detect an oversized image.
 func readPart(name, key string, part *multipart.Part) (rawField, error) {
 	isFile := part.FileName() != ""
 	limit := int64(MaxBodyBytes)
@@ -46,7 +47,7 @@ func (b *videoBody) addImage(f rawField) error {
 // imageInput returns the name under which the image of a field is kept.
 func imageInput(field string) string {
 	if slices.Contains(imageFields, field) {
-		return firstFrame
+		return firstFrameField
 	}
 	return field
 }
@@ -66,8 +67,8 @@ func (b *videoBody) addImageJSON(name string, value json.RawMessage) error {
 	return b.addImageURL(name, cmp.Or(object.ImageURL, object.URL))
 }
 
-// standardBase64 converts the URL-safe alphabet.
-var standardBase64 = strings.NewReplacer("-", "+", "_", "/")
+// toStandardBase64 converts base64 from the URL-safe alphabet to the standard one.
+var toStandardBase64 = strings.NewReplacer("-", "+", "_", "/")
 
 // addImageURL decodes a data URL or bare base64. Remote URLs are never fetched: they could point
 // into the cluster.
@@ -81,7 +82,7 @@ func (b *videoBody) addImageURL(name, url string) error {
 	if !isDataURL {
 		encoded = url
 	}
-	content, err := base64.RawStdEncoding.DecodeString(standardBase64.Replace(strings.TrimRight(encoded, "=")))
+	content, err := base64.RawStdEncoding.DecodeString(toStandardBase64.Replace(strings.TrimRight(encoded, "=")))
 	switch {
 	case !isDataURL && (err != nil || imageType(content) == ""):
 		return unsupportedImageSource(name)
@@ -97,20 +98,20 @@ func unsupportedImageSource(name string) error {
 
 func (b *videoBody) setImage(name string, content []byte) error {
 	input := imageInput(name)
-	before, repeated := b.images[input]
+	existing, repeated := b.images[input]
 	switch {
 	case len(content) > maxImageBytes:
 		return rest.Invalid(name, "the image exceeds %d MiB", maxImageBytes>>20)
 	case imageType(content) == "":
 		return rest.Invalid(name, "the image must be JPEG, PNG, WebP, AVIF or HEIC")
-	case !repeated || bytes.Equal(before.Content, content):
-	case input != firstFrame:
+	case !repeated || bytes.Equal(existing.Content, content):
+	case input != firstFrameField:
 		return rest.Invalid(name, "%s takes one image", name)
 	default:
 		return rest.Invalid("input_reference", "%s and %s hold different images: send one, in input_reference", b.imageField, name)
 	}
 	b.images[input] = video.Upload{Content: content, ContentType: imageType(content)}
-	if input == firstFrame {
+	if input == firstFrameField {
 		b.imageField = name
 	}
 	return nil

@@ -23,8 +23,8 @@ type rawField struct {
 	isForm, isFile bool
 }
 
-// json returns the value of a field that is not an image.
-func (f rawField) json() (json.RawMessage, error) {
+// jsonValue returns the value of a field that is not an image.
+func (f rawField) jsonValue() (json.RawMessage, error) {
 	if !f.isForm {
 		return f.content, checkText(f.name, f.content, maxJSONFieldBytes)
 	}
@@ -37,7 +37,8 @@ func (f rawField) json() (json.RawMessage, error) {
 	return gang.Encode(string(bytes.TrimPrefix(f.content, []byte(byteOrderMark)))), nil
 }
 
-// dependsOnModel reports whether a field must be kept until the model, which may come last, is known.
+// dependsOnModel reports whether a field must be deferred until the model is known. The model may be the last field
+// of the body.
 func (b *videoBody) dependsOnModel(name string) bool {
 	if b.catalog == nil {
 		return false
@@ -50,20 +51,20 @@ func (b *videoBody) dependsOnModel(name string) bool {
 	return slices.Contains(formatFields, name)
 }
 
-// adopt takes a field off the list of ignored fields.
-func (b *videoBody) adopt(name string) {
+// markUsed removes a field from the list of ignored fields.
+func (b *videoBody) markUsed(name string) {
 	b.ignored = slices.DeleteFunc(b.ignored, func(sent string) bool { return strings.ToLower(sent) == name })
 }
 
-// modelFields interprets the fields that depend on the model. The other fields of r must be set.
-func (b *videoBody) modelFields(r *video.Request) error {
+// readModelFields interprets the fields that depend on the model. The other fields of r must be set.
+func (b *videoBody) readModelFields(r *video.Request) error {
 	m, err := b.catalog.Find(r.Model)
 	if err != nil {
 		return nil // planning reports an unknown model
 	}
-	last := make(map[string]rawField)
+	lastByName := make(map[string]rawField)
 	for _, f := range b.deferred {
-		last[f.name] = f
+		lastByName[f.name] = f
 		if in := m.Input(f.name); in != nil && in.Type == video.InputImage {
 			if err := b.addImage(f); err != nil {
 				return err
@@ -71,7 +72,7 @@ func (b *videoBody) modelFields(r *video.Request) error {
 		}
 	}
 	for _, name := range formatFields {
-		f, sent := last[name]
+		f, sent := lastByName[name]
 		if !sent {
 			continue
 		}
@@ -79,15 +80,15 @@ func (b *videoBody) modelFields(r *video.Request) error {
 		switch err := b.setFormat(&updated, f); {
 		case err == nil && (m.DeclaresInputs() || m.Offers(&updated)):
 			*r = updated
-			b.adopt(name)
+			b.markUsed(name)
 		case m.DeclaresInputs():
 			return err
 		}
 	}
 	for i := range m.Inputs {
 		in := &m.Inputs[i]
-		b.adopt(in.Name)
-		if f, sent := last[in.Name]; sent && in.Type != video.InputImage {
+		b.markUsed(in.Name)
+		if f, sent := lastByName[in.Name]; sent && in.Type != video.InputImage {
 			if err := setInput(r, in, f); err != nil {
 				return err
 			}
@@ -97,15 +98,15 @@ func (b *videoBody) modelFields(r *video.Request) error {
 }
 
 func (b *videoBody) setFormat(r *video.Request, f rawField) (err error) {
-	b.values[f.name], err = f.json()
+	b.values[f.name], err = f.jsonValue()
 	if err != nil {
 		return err
 	}
 	switch f.name {
 	case "fps":
-		return b.count(f.name, &r.FPS, "fps")
+		return b.readCount(f.name, &r.FPS, "fps")
 	case "num_frames":
-		return b.count(f.name, &r.Frames)
+		return b.readCount(f.name, &r.Frames)
 	}
 	err = b.decode(f.name, &r.AspectRatio)
 	r.AspectRatio = strings.ToLower(strings.TrimSpace(r.AspectRatio))
@@ -116,7 +117,7 @@ func (b *videoBody) setFormat(r *video.Request, f rawField) (err error) {
 }
 
 func setInput(r *video.Request, in *video.ModelInput, f rawField) error {
-	value, err := f.json()
+	value, err := f.jsonValue()
 	if err != nil {
 		return err
 	}

@@ -18,15 +18,15 @@ import (
 )
 
 const (
-	// linkLifetime is the lifetime of a link, and of a file in a client's cache.
-	linkLifetime = time.Hour
-	// Presigning is local unless the store's credentials need renewal. If that fails or is slow,
-	// presignPause keeps a list from waiting once for each video.
+	// signedURLLifetime is how long a signed URL is valid, and how long a client may cache a file.
+	signedURLLifetime = time.Hour
+	// Presigning needs no network call unless the store's credentials need renewal. After a failure or a timeout,
+	// presigning is skipped for presignPause, so that a list does not wait once for each video.
 	presignTimeout = time.Second
 	presignPause   = 10 * time.Second
 )
 
-// IsLink reports whether a request comes with a signature instead of a token.
+// IsSignedURL reports whether a request comes with a signature instead of a token.
 func IsLink(r *http.Request) bool {
 	return strings.HasSuffix(r.URL.Path, "/content") && r.URL.Query().Has("signature")
 }
@@ -38,7 +38,7 @@ func (s *API) addLinks(r *http.Request, v *video.View, out *client.Video) {
 		return
 	}
 	serving := s.videos.Serving()
-	expires := v.ServedUntil(now, linkLifetime)
+	expires := v.ServedUntil(now, signedURLLifetime)
 	base := cmp.Or(serving.PublicURL, rest.InfoOf(r).BaseURL)
 	links, urls := make(map[string]string), make(map[string]string)
 	for variant := range variants(v.Files) {
@@ -63,17 +63,17 @@ func (s *API) addLinks(r *http.Request, v *video.View, out *client.Video) {
 
 // presign returns blob store URLs for all files and their earliest expiry, or nil.
 func (s *API) presign(ctx context.Context, v *video.View, until time.Time) (urls map[string]string, expires time.Time) {
-	if time.Until(until) < presignTimeout+time.Second || time.Now().UnixMilli() < s.presignResumes.Load() {
+	if time.Until(until) < presignTimeout+time.Second || time.Now().UnixMilli() < s.presignResumesAt.Load() {
 		return nil, expires
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), presignTimeout) // a client that disconnects must not cause a pause
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), presignTimeout) // a client's disconnect must not count as a failure, which would pause presigning
 	defer cancel()
 	urls = make(map[string]string)
 	expires = until
 	for variant, a := range variants(v.Files) {
 		signed, end, err := s.videos.Presign(ctx, *a, string(v.ID)+path.Ext(a.Key), until)
 		if err != nil {
-			s.presignResumes.Store(time.Now().Add(presignPause).UnixMilli())
+			s.presignResumesAt.Store(time.Now().Add(presignPause).UnixMilli())
 			s.log.Warn("failed to presign a URL; serving files through the agents meanwhile", "pause", presignPause, "error", err)
 			return nil, expires
 		}
@@ -85,7 +85,7 @@ func (s *API) presign(ctx context.Context, v *video.View, until time.Time) (urls
 	return urls, expires
 }
 
-// variants returns the files that a video has, by the names that clients use.
+// variants returns the files that a video has, keyed by the names that clients use.
 func variants(f *video.Files) map[string]*gang.Artifact {
 	all := map[string]*gang.Artifact{"video": &f.Video, "thumbnail": f.Thumbnail, "spritesheet": f.Spritesheet}
 	maps.DeleteFunc(all, func(_ string, a *gang.Artifact) bool { return a == nil })

@@ -12,27 +12,27 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-func (s *API) models(w http.ResponseWriter, _ *http.Request) error {
+func (s *API) listModels(w http.ResponseWriter, _ *http.Request) error {
 	catalog := s.videos.Catalog()
 	out := client.ModelList{Object: "list", Data: []client.Model{}}
 	for i := range catalog.Models {
-		out.Data = append(out.Data, showModel(catalog, &catalog.Models[i]))
+		out.Data = append(out.Data, modelView(catalog, &catalog.Models[i]))
 	}
 	rest.WriteJSON(w, http.StatusOK, out)
 	return nil
 }
 
-func (s *API) model(w http.ResponseWriter, r *http.Request) error {
+func (s *API) getModel(w http.ResponseWriter, r *http.Request) error {
 	catalog := s.videos.Catalog()
 	found, err := catalog.Find(r.PathValue("id"))
 	if err != nil {
 		return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNotFound, Param: "id", Message: err.Error()}
 	}
-	rest.WriteJSON(w, http.StatusOK, showModel(catalog, found))
+	rest.WriteJSON(w, http.StatusOK, modelView(catalog, found))
 	return nil
 }
 
-func showModel(c *video.Catalog, m *video.Model) client.Model {
+func modelView(c *video.Catalog, m *video.Model) client.Model {
 	out := client.Model{
 		ID: m.Name, Object: "model", OwnedBy: "gangd", Description: m.Description, Version: m.Name, Aliases: []string{},
 		Default: c.Default == m.Name || c.Aliases[c.Default] == m.Name, MaxPromptBytes: m.MaxPromptBytes, TakesImage: m.TakesImage,
@@ -61,7 +61,7 @@ func showModel(c *video.Catalog, m *video.Model) client.Model {
 	return out
 }
 
-func (s *API) usage(w http.ResponseWriter, r *http.Request) error {
+func (s *API) getUsage(w http.ResponseWriter, r *http.Request) error {
 	tenant, err := tenantOf(r, r.URL.Query().Get("tenant"))
 	if err != nil {
 		return videoProblem(err)

@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// ModelSchemas describes the requests for each configured model, by the name of its OpenAPI component.
+// ModelSchemas returns the request schema of each configured model, keyed by the name of its OpenAPI component.
 func (s *API) ModelSchemas() map[string]*jsonschema.Schema {
 	catalog := s.videos.Catalog()
 	out := make(map[string]*jsonschema.Schema)
@@ -36,7 +36,7 @@ func enum[T any](values []T) *jsonschema.Schema {
 }
 
 func modelSchema(c *video.Catalog, m *video.Model) *jsonschema.Schema {
-	shown := showModel(c, m)
+	view := modelView(c, m)
 	seconds := enum(m.Seconds)
 	for _, n := range m.Seconds {
 		seconds.Enum = append(seconds.Enum, strconv.Itoa(n))
@@ -44,8 +44,8 @@ func modelSchema(c *video.Catalog, m *video.Model) *jsonschema.Schema {
 	out := &jsonschema.Schema{
 		Title: m.Name, Description: m.Description, Type: "object", AllOf: []*jsonschema.Schema{component("VideoRequest")},
 		Properties: map[string]*jsonschema.Schema{
-			"model": enum(append([]string{m.Name}, shown.Aliases...)), "tier": enum(shown.Tiers),
-			"size": enum(shown.Sizes), "aspect_ratio": enum(shown.AspectRatios), "seconds": seconds, "fps": enum(shown.FPS),
+			"model": enum(append([]string{m.Name}, view.Aliases...)), "tier": enum(view.Tiers),
+			"size": enum(view.Sizes), "aspect_ratio": enum(view.AspectRatios), "seconds": seconds, "fps": enum(view.FPS),
 		},
 	}
 	if m.RequiresImage {

@@ -16,34 +16,34 @@ import (
 
 // remixVideo creates a video that differs from a completed one only in its prompt.
 func (s *API) remixVideo(w http.ResponseWriter, r *http.Request) error {
-	old, err := s.video(r)
+	original, err := s.requestedVideo(r)
 	if err != nil {
 		return err
 	}
-	if old.State != video.Succeeded {
-		return &rest.Problem{Status: http.StatusConflict, Code: client.CodeNotCompleted, Param: "id", Message: fmt.Sprintf("cannot remix %s (%s): only completed videos can be remixed", old.ID, old.State)}
+	if original.State != video.Succeeded {
+		return &rest.Problem{Status: http.StatusConflict, Code: client.CodeNotCompleted, Param: "id", Message: fmt.Sprintf("cannot remix %s (%s): only completed videos can be remixed", original.ID, original.State)}
 	}
 	body := newVideoBody(nil)
 	sub, err := s.readVideoBody(r, body)
 	if err != nil {
 		return err
 	}
-	sub.Tenant = old.Tenant
-	sub.Request = old.Request
+	sub.Tenant = original.Tenant
+	sub.Request = original.Request
 	sub.Request.Prompt = ""
-	sub.Request.Remixes = old.ID
+	sub.Request.Remixes = original.ID
 	if err := body.decode("prompt", &sub.Request.Prompt); err != nil {
 		return err
 	}
-	sub.Request.Seed = &old.Seed
-	sub.Request.Model = cmp.Or(old.Plan.Model, old.Request.Model)
+	sub.Request.Seed = &original.Seed
+	sub.Request.Model = cmp.Or(original.Plan.Model, original.Request.Model)
 	if m, err := s.videos.Catalog().Find(sub.Request.Model); err == nil { // planning reports an unknown model
 		if err := body.checkStrict(m); err != nil {
 			return err
 		}
-		m.KeepResolved(&sub.Request, &old.Plan)
+		m.KeepResolved(&sub.Request, &original.Plan)
 	}
-	if err := s.loadImages(r, &old, &sub); err != nil {
+	if err := s.loadImages(r, &original, &sub); err != nil {
 		return err
 	}
 	return s.create(w, r, sub, body.ignored)
@@ -82,7 +82,7 @@ func (s *API) loadImages(r *http.Request, v *video.View, into *video.Submission)
 
 func (s *API) loadImage(r *http.Request, v *video.View, a gang.Artifact) ([]byte, error) {
 	if v.FilesExpired(time.Now()) {
-		return nil, expired(v.ID, "image")
+		return nil, expiredProblem(v.ID, "image")
 	}
 	body, err := s.videos.Open(r.Context(), a)
 	if err != nil {

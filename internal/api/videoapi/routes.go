@@ -11,7 +11,7 @@ var videoFile = rest.File{"video/mp4", "video/webm", "image/gif", "image/jpeg", 
 func (s *API) Routes() []rest.Route {
 	routes := s.videoRoutes()
 	for i := range routes {
-		routes[i].CrossOrigin = true // but not the webhooks, whose secrets do not belong in a page
+		routes[i].CrossOrigin = true // the webhook routes are excluded, because their secrets do not belong in a web page
 	}
 	return append(routes, s.webhookSecretRoute())
 }
@@ -42,26 +42,26 @@ func (s *API) videoRoutes() []rest.Route {
 		{Method: "POST", Path: "/v1/videos/estimate", Serve: s.estimateVideo, Access: rest.VideoTenants, ID: "estimateVideo",
 			Summary: "Estimate the run time and cost of a video",
 			Request: rest.Form{Of: client.VideoRequest{}}, Responses: rest.Responses{200: client.Estimate{}}, Errors: []int{400, 413, 415}},
-		{Method: "GET", Path: "/v1/models", Serve: s.models, Access: rest.VideoReaders, ID: "listModels",
+		{Method: "GET", Path: "/v1/models", Serve: s.listModels, Access: rest.VideoReaders, ID: "listModels",
 			Summary:   "List models and their capabilities",
 			Responses: rest.Responses{200: client.ModelList{}}},
-		{Method: "GET", Path: "/v1/models/{id}", Serve: s.model, Access: rest.VideoReaders, ID: "getModel",
+		{Method: "GET", Path: "/v1/models/{id}", Serve: s.getModel, Access: rest.VideoReaders, ID: "getModel",
 			Summary:   "Get a model by name or alias",
 			Responses: rest.Responses{200: client.Model{}}, Errors: []int{404}},
-		{Method: "GET", Path: "/v1/usage", Serve: s.usage, Access: rest.VideoReaders, ID: "getUsage",
+		{Method: "GET", Path: "/v1/usage", Serve: s.getUsage, Access: rest.VideoReaders, ID: "getUsage",
 			Summary:   "Get daily usage",
 			Responses: rest.Responses{200: client.Usage{}}, Params: "tenant", Errors: []int{400}},
-		{Method: "GET", Path: "/v1/videos/{id}/content", Serve: s.videoContent, Access: rest.Linked, Mode: rest.Stream, ID: "getVideoContent",
+		{Method: "GET", Path: "/v1/videos/{id}/content", Serve: s.getVideoContent, Access: rest.Linked, Mode: rest.Stream, ID: "getVideoContent",
 			Summary:   "Download a video, thumbnail or spritesheet",
 			Responses: rest.Responses{200: videoFile, 206: videoFile, 304: nil, 416: nil}, Params: "variant expires signature Range", Errors: []int{400, 404}},
-		{Method: "GET", Path: "/v1/videos/{id}/events", Serve: s.videoEvents, Access: rest.VideoTenants, Mode: rest.Stream, ID: "followVideo",
+		{Method: "GET", Path: "/v1/videos/{id}/events", Serve: s.streamVideoEvents, Access: rest.VideoTenants, Mode: rest.Stream, ID: "followVideo",
 			Summary:   "Stream a video's status, progress and done events",
 			Responses: rest.Responses{200: rest.Events{Of: client.Video{}}, 204: nil}, Params: "Last-Event-ID", Errors: []int{400, 404}},
 	}
 }
 
 func (s *API) webhookSecretRoute() rest.Route {
-	return rest.Route{Method: "GET", Path: "/v1/webhooks/secret", Serve: s.webhookSecret, Access: rest.VideoTenants, ID: "getWebhookSecret",
+	return rest.Route{Method: "GET", Path: "/v1/webhooks/secret", Serve: s.getWebhookSecret, Access: rest.VideoTenants, ID: "getWebhookSecret",
 		Summary:   "Get the signing secret for per-request webhook_url events",
 		Responses: rest.Responses{200: client.WebhookSecret{}}, Params: "tenant", Errors: []int{400}}
 }

@@ -16,16 +16,17 @@ import (
 const (
 	// retryCountHeader numbers the attempts of a call in OpenAI's SDKs, from 0.
 	retryCountHeader = "X-Stainless-Retry-Count"
-	// refusalMemory is well above the SDKs' pause after "Retry-After: 1".
-	refusalMemory = time.Minute
+	// refusalTTL is how long a refusal is remembered. It is well above the SDKs' pause after "Retry-After: 1".
+	refusalTTL = time.Minute
 )
 
-// Refusals remembers the tenants whose video requests this agent recently refused because of
-// overload or failover, often without reading them. The retry of such a request must not be
-// matched to an earlier video. The video service tracks refusals by tenant limits itself.
+// Refusals remembers the tenants whose video requests this agent recently refused because of overload or failover,
+// often without reading the body. The retry of such a request must not be matched to an earlier, identical video.
+//
+// Refusals because of a tenant's limits are not recorded here. The video service tracks those.
 type Refusals struct {
-	mu   sync.Mutex
-	last map[string]time.Time
+	mu            sync.Mutex
+	lastRefusedAt map[string]time.Time
 }
 
 func isKeylessCreate(r *http.Request) bool {
@@ -33,7 +34,8 @@ func isKeylessCreate(r *http.Request) bool {
 		(r.URL.Path == "/v1/videos" || strings.HasSuffix(r.URL.Path, "/remix"))
 }
 
-// Record remembers p if it refuses a first attempt. A later attempt may follow one that was accepted.
+// Record remembers p if it refuses the first attempt of a call. It ignores later attempts, because an earlier attempt
+// of the same call may have been accepted.
 func (s *Refusals) Record(r *http.Request, p *rest.Problem) {
 	refused := p.Status == http.StatusServiceUnavailable || p.Code == client.CodeOverloaded
 	if !refused || !isKeylessCreate(r) || r.Header.Get(retryCountHeader) != "0" {
@@ -41,21 +43,22 @@ func (s *Refusals) Record(r *http.Request, p *rest.Problem) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.last == nil {
-		s.last = make(map[string]time.Time)
+	if s.lastRefusedAt == nil {
+		s.lastRefusedAt = make(map[string]time.Time)
 	}
-	maps.DeleteFunc(s.last, func(_ string, at time.Time) bool { return time.Since(at) > refusalMemory })
-	s.last[rest.InfoOf(r).Caller.Tenant] = time.Now()
+	maps.DeleteFunc(s.lastRefusedAt, func(_ string, at time.Time) bool { return time.Since(at) > refusalTTL })
+	s.lastRefusedAt[rest.InfoOf(r).Caller.Tenant] = time.Now()
 }
 
-// ResetRetry turns a retry that may follow a refusal into a first attempt, also for the leader.
+// ResetRetry marks a retry as a first attempt if the tenant was recently refused. It rewrites the request's header,
+// so the leader sees the change too.
 func (s *Refusals) ResetRetry(r *http.Request) {
 	if !isKeylessCreate(r) || r.Header.Get(retryCountHeader) == "" {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if time.Since(s.last[rest.InfoOf(r).Caller.Tenant]) <= refusalMemory {
+	if time.Since(s.lastRefusedAt[rest.InfoOf(r).Caller.Tenant]) <= refusalTTL {
 		r.Header.Set(retryCountHeader, "0")
 	}
 }

@@ -19,14 +19,14 @@ import (
 
 // tenantOf returns the tenant that a request is billed to. An operator may name any tenant.
 func tenantOf(r *http.Request, named string) (string, error) {
-	who := rest.InfoOf(r).Caller
-	if who.Role == auth.Tenant && named != "" && named != who.Tenant {
-		return "", gang.RefuseField("tenant", "cannot be %q because token %s belongs to tenant %q; omit the field", named, who.ID, who.Tenant)
+	caller := rest.InfoOf(r).Caller
+	if caller.Role == auth.Tenant && named != "" && named != caller.Tenant {
+		return "", gang.RefuseField("tenant", "cannot be %q because token %s belongs to tenant %q; omit the field", named, caller.ID, caller.Tenant)
 	}
 	if named != "" && !gang.IsLabel(named) {
 		return "", gang.RefuseField("tenant", "invalid name %.80q: use up to %d letters, digits and . _ - /", named, gang.MaxLabelLen)
 	}
-	return cmp.Or(named, who.Tenant, config.DefaultTenant), nil
+	return cmp.Or(named, caller.Tenant, config.DefaultTenant), nil
 }
 
 // videoProblem maps a service error to the response that OpenAI's clients expect. In particular, an invalid
@@ -76,14 +76,14 @@ func (s *API) create(w http.ResponseWriter, r *http.Request, sub video.Submissio
 	}
 	rest.InfoOf(r).Touched = append(rest.InfoOf(r).Touched, string(v.ID))
 	w.Header().Set("Location", "/v1/videos/"+string(v.ID))
-	shown := s.show(r, &v, s.waitOf(r, &v))
-	shown.IgnoredFields = ignored
-	writeVideo(w, http.StatusOK, shown)
+	view := s.videoView(r, &v, s.waitOf(r, &v))
+	view.IgnoredFields = ignored
+	writeVideo(w, http.StatusOK, view)
 	return nil
 }
 
-// video returns the video named in the path. Another tenant's video is reported as not found.
-func (s *API) video(r *http.Request) (video.View, error) {
+// requestedVideo returns the video named in the path. Another tenant's video is reported as not found.
+func (s *API) requestedVideo(r *http.Request) (video.View, error) {
 	id, err := video.ParseID(r.PathValue("id"))
 	if err != nil {
 		return video.View{}, &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNotFound, Param: "id", Message: err.Error()}
@@ -92,18 +92,18 @@ func (s *API) video(r *http.Request) (video.View, error) {
 	if err != nil {
 		return v, videoProblem(err)
 	}
-	if who := rest.InfoOf(r).Caller; who.Role == auth.Tenant && who.Tenant != v.Tenant {
+	if caller := rest.InfoOf(r).Caller; caller.Role == auth.Tenant && caller.Tenant != v.Tenant {
 		return v, videoProblem(video.ErrNotFound)
 	}
 	return v, nil
 }
 
 func (s *API) getVideo(w http.ResponseWriter, r *http.Request) error {
-	v, err := s.video(r)
+	v, err := s.requestedVideo(r)
 	if err != nil {
 		return err
 	}
-	writeVideo(w, http.StatusOK, s.show(r, &v, s.waitOf(r, &v)))
+	writeVideo(w, http.StatusOK, s.videoView(r, &v, s.waitOf(r, &v)))
 	return nil
 }
 
@@ -137,7 +137,7 @@ func (s *API) listVideos(w http.ResponseWriter, r *http.Request) error {
 	}
 	out := client.VideoList{Object: "list", Data: []client.Video{}, HasMore: page.More, Incomplete: rest.Incomplete(page.ArchiveUnavailable, page.Indexing)}
 	for i, wait := range s.videos.Waits(r.Context(), page.Videos) {
-		out.Data = append(out.Data, s.show(r, &page.Videos[i], wait))
+		out.Data = append(out.Data, s.videoView(r, &page.Videos[i], wait))
 	}
 	if n := len(out.Data); n > 0 {
 		out.FirstID = &out.Data[0].ID
@@ -182,7 +182,7 @@ func listOptions(r *http.Request) (video.ListOptions, error) {
 }
 
 func (s *API) deleteVideo(w http.ResponseWriter, r *http.Request) error {
-	v, err := s.video(r)
+	v, err := s.requestedVideo(r)
 	if err != nil {
 		return err
 	}
@@ -196,7 +196,7 @@ func (s *API) deleteVideo(w http.ResponseWriter, r *http.Request) error {
 // cancelVideo responds with 202 to the first cancellation, with 200 to a repeated one, and with 409 if the video has
 // ended in another way.
 func (s *API) cancelVideo(w http.ResponseWriter, r *http.Request) error {
-	v, err := s.video(r)
+	v, err := s.requestedVideo(r)
 	if err != nil {
 		return err
 	}
@@ -215,7 +215,7 @@ func (s *API) cancelVideo(w http.ResponseWriter, r *http.Request) error {
 	if replayed {
 		status = http.StatusOK
 	}
-	writeVideo(w, status, s.show(r, &v, s.waitOf(r, &v)))
+	writeVideo(w, status, s.videoView(r, &v, s.waitOf(r, &v)))
 	return nil
 }
 

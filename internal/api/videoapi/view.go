@@ -20,8 +20,8 @@ func (s *API) amount(m video.Money) client.Amount {
 	return client.Amount{Amount: m.String(), Currency: s.videos.Currency()}
 }
 
-// show converts a video and its wait to the API's form.
-func (s *API) show(r *http.Request, v *video.View, w video.Wait) client.Video {
+// videoView converts a video and its wait to the API type.
+func (s *API) videoView(r *http.Request, v *video.View, w video.Wait) client.Video {
 	out := client.Video{
 		ID: string(v.ID), Object: "video", Status: client.VideoStatus(v.Status()), Progress: v.Progress, CreatedAt: v.Accepted / 1000,
 		Model: cmp.Or(v.Request.Model, v.Plan.Model), Prompt: v.Request.Prompt, Seconds: strconv.Itoa(v.Plan.Seconds), Size: v.Plan.Size, Seed: v.Seed,
@@ -38,11 +38,11 @@ func (s *API) show(r *http.Request, v *video.View, w video.Wait) client.Video {
 	}
 	if v.State.Terminal() {
 		out.Outcome = new(out.Stage)
-		out.Error = showFailure(r, v.Failure)
+		out.Error = failureView(r, v.Failure)
 	}
 	if v.State == video.Succeeded {
-		out.CompletedAt = seconds(v.Ended)
-		out.ExpiresAt = seconds(v.Expires)
+		out.CompletedAt = optionalUnixSeconds(v.Ended)
+		out.ExpiresAt = optionalUnixSeconds(v.Expires)
 		out.FramesClassified = new(v.FramesClassified())
 		for _, warning := range v.Warnings {
 			out.Warnings = append(out.Warnings, client.VideoWarning(warning))
@@ -55,11 +55,11 @@ func (s *API) show(r *http.Request, v *video.View, w video.Wait) client.Video {
 	if v.Target != "" {
 		out.Reason = "stopping (" + string(v.Target) + "): waiting for its processes to exit"
 	}
-	showWait(&out, v, w)
+	addWait(&out, v, w)
 	return out
 }
 
-func seconds(millis int64) *int64 {
+func optionalUnixSeconds(millis int64) *int64 {
 	if millis == 0 {
 		return nil
 	}

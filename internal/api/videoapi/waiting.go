@@ -12,8 +12,8 @@ func (s *API) waitOf(r *http.Request, v *video.View) video.Wait {
 	return s.videos.Waits(r.Context(), []video.View{*v})[0]
 }
 
-// showWait adds an unfinished video's queue position and expected times.
-func showWait(out *client.Video, v *video.View, w video.Wait) {
+// addWait adds an unfinished video's queue position and expected times to its API form.
+func addWait(out *client.Video, v *video.View, w video.Wait) {
 	out.QueuePosition = w.Position
 	out.ExpectedStart = w.Start / 1000
 	out.ExpectedEnd = w.End / 1000

@@ -20,23 +20,23 @@ func scopeOf(event string) auth.Scope {
 	return auth.ScopeVideos
 }
 
-// mayManage reports whether a token could have created the webhook. It cannot see others.
-func mayManage(who auth.Token, e *video.Endpoint) bool {
-	if who.Role == auth.Tenant && who.Tenant != e.Tenant {
+// mayManage reports whether a token could have created the webhook. Other webhooks are hidden from that token.
+func mayManage(caller auth.Token, e *video.Endpoint) bool {
+	if caller.Role == auth.Tenant && caller.Tenant != e.Tenant {
 		return false
 	}
-	return !slices.ContainsFunc(e.SubscribedEvents(), func(event string) bool { return !who.Scope.Allows(scopeOf(event)) })
+	return !slices.ContainsFunc(e.SubscribedEvents(), func(event string) bool { return !caller.Scope.Allows(scopeOf(event)) })
 }
 
 // selectEvents validates the events of a new webhook, and returns the list to store.
-func (s *WebhookAPI) selectEvents(who auth.Token, requested []string) ([]string, error) {
+func (s *WebhookAPI) selectEvents(caller auth.Token, requested []string) ([]string, error) {
 	known := video.GangEvents
 	if s.hasVideos {
 		known = slices.Concat(video.GangEvents, video.Events)
 	}
 	if len(requested) == 0 {
-		if s.hasVideos && who.Scope.Allows(auth.ScopeVideos) {
-			return nil, nil // the default of video.Endpoint
+		if s.hasVideos && caller.Scope.Allows(auth.ScopeVideos) {
+			return nil, nil // an empty list selects the default events of video.Endpoint
 		}
 		requested = video.GangEvents
 	}
@@ -44,9 +44,9 @@ func (s *WebhookAPI) selectEvents(who auth.Token, requested []string) ([]string,
 		if !slices.Contains(known, event) {
 			return nil, rest.Invalid("events", "unknown event %.40q: must be one of %s", event, strings.Join(known, ", "))
 		}
-		if needed := scopeOf(event); !who.Scope.Allows(needed) {
+		if needed := scopeOf(event); !caller.Scope.Allows(needed) {
 			return nil, &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden, Param: "events",
-				Message: fmt.Sprintf("permission denied for event %s: token %s has scope %s; ask an operator for a token with scope %s", event, who.ID, who.Scope, needed)}
+				Message: fmt.Sprintf("permission denied for event %s: token %s has scope %s; ask an operator for a token with scope %s", event, caller.ID, caller.Scope, needed)}
 		}
 	}
 	// Remove duplicates. An unbounded record would fit no transaction, and its failed commit would restart the video

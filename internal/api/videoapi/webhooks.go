@@ -47,7 +47,7 @@ type Resent struct {
 	Resent bool   `json:"resent" jsonschema:"Always true"`
 }
 
-func showWebhook(e *video.Endpoint) client.Webhook {
+func webhookView(e *video.Endpoint) client.Webhook {
 	return client.Webhook{ID: e.ID, Object: "webhook", Tenant: e.Tenant, URL: e.URL, Events: e.SubscribedEvents(), Created: e.Created / 1000, Disabled: e.Disabled}
 }
 
@@ -59,7 +59,7 @@ func (s *WebhookAPI) listWebhooks(w http.ResponseWriter, r *http.Request) error 
 	out := client.WebhookList{Object: "list", Data: []client.Webhook{}}
 	for i := range list.Endpoints {
 		if e := &list.Endpoints[i]; mayManage(rest.InfoOf(r).Caller, e) {
-			out.Data = append(out.Data, showWebhook(e))
+			out.Data = append(out.Data, webhookView(e))
 		}
 	}
 	rest.WriteJSON(w, http.StatusOK, out)
@@ -91,7 +91,7 @@ func (s *WebhookAPI) putWebhook(w http.ResponseWriter, r *http.Request, e video.
 		return videoProblem(err)
 	}
 	rest.InfoOf(r).Touched = append(rest.InfoOf(r).Touched, e.ID)
-	out := showWebhook(&e)
+	out := webhookView(&e)
 	out.Secret = e.Secrets[0]
 	w.Header().Set("Cache-Control", "no-store")
 	rest.WriteJSON(w, http.StatusOK, out)
@@ -104,8 +104,8 @@ func newWebhookID() string {
 	return "wh_" + strings.ToLower(base32.HexEncoding.EncodeToString(random[:]))
 }
 
-// webhook returns the endpoint named in the path. If the caller may not manage it, it is reported as not found.
-func (s *WebhookAPI) webhook(r *http.Request) (video.Endpoint, error) {
+// requestedWebhook returns the endpoint named in the path. If the caller may not manage it, it is reported as not found.
+func (s *WebhookAPI) requestedWebhook(r *http.Request) (video.Endpoint, error) {
 	e, err := s.webhooks.Endpoint(r.Context(), r.PathValue("id"))
 	if err == nil && !mayManage(rest.InfoOf(r).Caller, &e) {
 		err = video.ErrNotFound
@@ -114,7 +114,7 @@ func (s *WebhookAPI) webhook(r *http.Request) (video.Endpoint, error) {
 }
 
 func (s *WebhookAPI) removeWebhook(w http.ResponseWriter, r *http.Request) error {
-	e, err := s.webhook(r)
+	e, err := s.requestedWebhook(r)
 	if err != nil {
 		return err
 	}
@@ -128,7 +128,7 @@ func (s *WebhookAPI) removeWebhook(w http.ResponseWriter, r *http.Request) error
 // rotateWebhook gives an endpoint a new secret. Until the next rotation, events are also signed with the old one, so
 // that the receiver misses none.
 func (s *WebhookAPI) rotateWebhook(w http.ResponseWriter, r *http.Request) error {
-	e, err := s.webhook(r)
+	e, err := s.requestedWebhook(r)
 	if err != nil {
 		return err
 	}
@@ -143,26 +143,26 @@ func (s *WebhookAPI) listDeliveries(w http.ResponseWriter, r *http.Request) erro
 		return err
 	}
 	out := client.DeliveryList{Object: "list", Data: []client.Delivery{}}
-	who := rest.InfoOf(r).Caller
+	caller := rest.InfoOf(r).Caller
 	hidden := make(map[string]bool)
 	for i, e := range list.Endpoints {
-		hidden[e.ID] = !mayManage(who, &list.Endpoints[i])
+		hidden[e.ID] = !mayManage(caller, &list.Endpoints[i])
 	}
 	for _, d := range list.Deliveries {
-		if hidden[d.Endpoint] || !who.Scope.Allows(scopeOf(d.Type)) { // a request's webhook_url is not among the endpoints
+		if hidden[d.Endpoint] || !caller.Scope.Allows(scopeOf(d.Type)) { // a request's webhook_url is not among the endpoints
 			continue
 		}
-		shown := client.Delivery{
+		view := client.Delivery{
 			ID: d.ID, Event: d.Event, Type: d.Type, Video: string(d.Video), Gang: string(d.Gang), Webhook: d.Endpoint, URL: d.URL,
 			State: "waiting", Attempts: d.Attempts, Status: d.Status, Error: d.Error, CreatedAt: d.Created / 1000, NextAt: d.NextAttempt / 1000,
 		}
 		switch {
 		case d.Delivered:
-			shown.State = "delivered"
+			view.State = "delivered"
 		case d.Finished != 0:
-			shown.State = "given_up"
+			view.State = "given_up"
 		}
-		out.Data = append(out.Data, shown)
+		out.Data = append(out.Data, view)
 	}
 	rest.WriteJSON(w, http.StatusOK, out)
 	return nil
@@ -184,7 +184,7 @@ func (s *WebhookAPI) resendDelivery(w http.ResponseWriter, r *http.Request) erro
 	return nil
 }
 
-func (s *API) webhookSecret(w http.ResponseWriter, r *http.Request) error {
+func (s *API) getWebhookSecret(w http.ResponseWriter, r *http.Request) error {
 	tenant, err := tenantOf(r, r.URL.Query().Get("tenant"))
 	if err != nil {
 		return videoProblem(err)

@@ -19,7 +19,7 @@ func ServeApplication(w http.ResponseWriter, _ *http.Request) {
 	_, _ = io.WriteString(w, application) // a failure shows in the browser
 }
 
-// RunApplication opens that page at an origin, in a Browser. It returns "played", or "STEP: ERROR".
+// RunApplication opens the page of ServeApplication at an origin, in a tab from Browser. It returns "played", or "STEP: ERROR".
 func RunApplication(tab context.Context, origin, api, token, prompt string) (result string, err error) {
 	const text = `document.getElementById("result")?.textContent`
 	arguments := url.Values{"api": {api}, "token": {token}, "prompt": {prompt}}

@@ -17,7 +17,7 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// startTimeout allows for a first start on a machine that also runs clusters and a compiler.
+// startTimeout is long enough for Chromium's first start on a machine that also runs clusters and a compiler.
 const startTimeout = 2 * time.Minute
 
 // Browser starts Chromium, which runs until ctx is done or stop is called.
@@ -26,36 +26,36 @@ func Browser(ctx context.Context) (browser context.Context, stop context.CancelF
 	if os.Geteuid() == 0 {
 		options = append(options, chromedp.NoSandbox) // Chromium's sandbox does not work as root
 	}
-	started, stopAllocator := chromedp.NewExecAllocator(ctx, options...)
-	browser, closeBrowser := chromedp.NewContext(started)
+	allocator, stopAllocator := chromedp.NewExecAllocator(ctx, options...)
+	browser, closeBrowser := chromedp.NewContext(allocator)
 	return browser, func() { closeBrowser(); stopAllocator() }
 }
 
 // PageErrors collects a page's uncaught exceptions and Content-Security-Policy violations.
 type PageErrors struct {
-	mu    sync.Mutex
-	found []string
+	mu       sync.Mutex
+	messages []string
 }
 
 // Watch starts the browser if necessary, and records the errors of its page from now on.
 func Watch(tab context.Context) (*PageErrors, error) {
-	f := new(PageErrors)
+	pageErrors := new(PageErrors)
 	err := chromedp.Listen(tab, func(event any) {
-		f.mu.Lock()
-		defer f.mu.Unlock()
+		pageErrors.mu.Lock()
+		defer pageErrors.mu.Unlock()
 		switch e := event.(type) {
 		case *runtime.EventExceptionThrown:
-			f.found = append(f.found, exceptionText(e.ExceptionDetails))
+			pageErrors.messages = append(pageErrors.messages, exceptionText(e.ExceptionDetails))
 		case *log.EventEntryAdded:
 			if strings.Contains(e.Entry.Text, "Content Security Policy") {
-				f.found = append(f.found, e.Entry.Text)
+				pageErrors.messages = append(pageErrors.messages, e.Entry.Text)
 			}
 		}
 	})
 	if err != nil {
 		return nil, fmt.Errorf("start Chromium: %w", err)
 	}
-	return f, nil
+	return pageErrors, nil
 }
 
 func exceptionText(d *runtime.ExceptionDetails) string {
@@ -66,13 +66,13 @@ func exceptionText(d *runtime.ExceptionDetails) string {
 }
 
 // Err returns the recorded errors, or nil if there are none.
-func (f *PageErrors) Err() error {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if len(f.found) == 0 {
+func (p *PageErrors) Err() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.messages) == 0 {
 		return nil
 	}
-	return fmt.Errorf("faults of the page: %s", strings.Join(f.found, "; "))
+	return fmt.Errorf("faults of the page: %s", strings.Join(p.messages, "; "))
 }
 
 // Action is a user's action, or a wait for a condition.
@@ -84,14 +84,14 @@ type Action = chromedp.Action[chromedp.Void]
 func Until(expression string) Action {
 	wait := `new Promise((done) => { const look = () => (document.readyState !== "loading" && (` + expression + `) ? done(true) : setTimeout(look, 20)); look(); })`
 	return chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
-		waiting := ctx
+		waitCtx := ctx
 		cancel := context.CancelFunc(func() {})
 		if end, ok := ctx.Deadline(); ok {
-			waiting, cancel = context.WithDeadline(ctx, end.Add(-textTimeout)) // the browser ends with ctx
+			waitCtx, cancel = context.WithDeadline(ctx, end.Add(-textTimeout)) // leaves time to read the page's text, because the browser stops when ctx ends
 		}
 		defer cancel()
 		for {
-			_, err := chromedp.Evaluate[bool](wait, chromedp.EvalAwaitPromise)(waiting, t)
+			_, err := chromedp.Evaluate[bool](wait, chromedp.EvalAwaitPromise)(waitCtx, t)
 			if err == nil {
 				return nil
 			}
@@ -132,7 +132,7 @@ var (
 	Phone   = Screen{360, 780, false}
 )
 
-// On switches to a screen.
+// On switches the viewport size and color scheme to those of a screen.
 func On(s Screen) Action {
 	scheme := "light"
 	if s.Dark {

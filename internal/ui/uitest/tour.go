@@ -37,9 +37,9 @@ func Tour(ctx context.Context, baseURL, token, shots string, afterSteps ...Actio
 		{"see steps", chromedp.Steps(Until(Card(completed)+`.querySelector(".steps:not([hidden])")?.ariaValueNow > 0`), Shot(shots, "3-steps"))},
 		{"let the video finish", chromedp.Steps(afterSteps...)},
 		{"play the video", chromedp.Steps(Play(completed), Shot(shots, "4-playing"))},
-		{"cancel another", chromedp.Steps(Write(cancelled), Submit(), Press(cancelled, "cancel"), Until(Card(cancelled)+`.dataset.stage === "cancelled"`), Shot(shots, "5-cancelled"))},
-		{"look at it in the dark", chromedp.Steps(On(Night), Shot(shots, "6-dark"))},
-		{"look at it on a phone", chromedp.Steps(On(Phone), Until(`document.documentElement.scrollWidth <= innerWidth`), Shot(shots, "7-phone"))},
+		{"cancel a second video", chromedp.Steps(Write(cancelled), Submit(), Press(cancelled, "cancel"), Until(Card(cancelled)+`.dataset.stage === "cancelled"`), Shot(shots, "5-cancelled"))},
+		{"view the page in dark mode", chromedp.Steps(On(Night), Shot(shots, "6-dark"))},
+		{"view the page on a phone", chromedp.Steps(On(Phone), Until(`document.documentElement.scrollWidth <= innerWidth`), Shot(shots, "7-phone"))},
 	} {
 		if err := chromedp.Do(tab, step.how); err != nil {
 			return errors.Join(fmt.Errorf("tour of %s: %s: %w", baseURL, step.does, err), pageErrors.Err())
