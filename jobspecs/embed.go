@@ -23,7 +23,7 @@ var JobspecTemplate string
 //go:embed ddim/sea.gang.hcl
 var ExampleGang string
 
-// Moderation holds the files of the classifier's job.
+// Moderation holds the files of the Nomad job that runs the moderation classifier.
 //
 //go:embed moderation/*.py moderation/*.hcl moderation/*.toml moderation/*.txt
 var Moderation embed.FS

@@ -13,7 +13,7 @@ import (
 
 var printedJob = regexp.MustCompile("(?ms)^```hcl[^\n]*\n(job \".*?)^```")
 
-// shippedJobs returns the text of the jobs in this directory and in the manual, by their source.
+// shippedJobs returns the text of the jobs in this directory and in the manual, keyed by the path of their file.
 func shippedJobs(t *testing.T) map[string][]string {
 	jobs := make(map[string][]string)
 	for _, pattern := range []string{"*/*.nomad.hcl", "../docs/*/*.md"} {
@@ -61,7 +61,7 @@ func defaultText(t *testing.T, file *hclsyntax.Body, block *hclsyntax.Block, nam
 	defaults := make(map[string]cty.Value)
 	for _, variable := range blocksAt(file, "variable") {
 		if value := variable.Body.Attributes["default"]; value != nil {
-			defaults[variable.Labels[0]], _ = value.Expr.Value(nil) // an invalid one fails below if it is used
+			defaults[variable.Labels[0]], _ = value.Expr.Value(nil) // an invalid default causes a failure below, if it is used
 		}
 	}
 	value, diags := attribute.Expr.Value(&hcl.EvalContext{Variables: map[string]cty.Value{"var": cty.ObjectVal(defaults)}})

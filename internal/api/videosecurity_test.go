@@ -48,7 +48,7 @@ func TestVideoRoutes_AnotherTenantsObjectsAreNotFound(t *testing.T) {
 				output[i] = fmt.Sprint(status, strings.ReplaceAll(body, id, "ID"))
 			}
 			if output[0] != output[1] || !strings.HasPrefix(output[0], "404") {
-				t.Errorf("%s %s:\ntheirs   %s\nnobody's %s", rt.Method, rt.Path, output[0], output[1])
+				t.Errorf("%s %s: want identical 404 responses\nanother tenant's ID: %s\nan unknown ID:       %s", rt.Method, rt.Path, output[0], output[1])
 			}
 		}
 	}

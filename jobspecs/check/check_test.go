@@ -1,5 +1,5 @@
-// Package check tests check.py. The test is the keeper, and testdata/faulty.py injects the faults.
-// The tests with PyTorch have the build tag "full".
+// Package check tests check.py. The test acts as the keeper, and testdata/faulty.py injects the faults. The tests
+// that need PyTorch have the build tag "full".
 package check
 
 import (
@@ -41,13 +41,14 @@ func simulatedGPUs(count int) (uuids []string) {
 	return uuids
 }
 
+// lane is the keeper's end of the connection to a running check.py.
 type lane struct {
 	dir  string
 	conn *runner.Conn
 	runs int
 }
 
-// openLane starts check.py through a command that ends with a script of testdata.
+// openLane starts check.py and accepts its connection. The command's last word is a script in testdata, which wraps check.py.
 func openLane(t *testing.T, gpus []string, command ...string) *lane {
 	pythontest.DependOn(t, "check.py", "testdata")
 	l := &lane{dir: t.TempDir()}
@@ -75,6 +76,7 @@ func openLane(t *testing.T, gpus []string, command ...string) *lane {
 	return l
 }
 
+// order returns the order for the next attempt, which runs the named test on one node.
 func (l *lane) order(test string) runner.Order {
 	l.runs++
 	listener := must(net.Listen("tcp", "127.0.0.1:0"))
@@ -86,7 +88,8 @@ func (l *lane) order(test string) runner.Order {
 	}
 }
 
-// run returns "ok" or the error, and the last shard. It orders one checkpoint after another, as gangd does.
+// run executes the order, and cancels it at the stage cancelAt, if that is set. It returns "ok" or the error's text,
+// and the last checkpoint. It orders one checkpoint after another, as gangd does.
 func (l *lane) run(t *testing.T, order runner.Order, cancelAt string) (ending string, saved runner.Checkpoint) {
 	send := func(m runner.Message) {
 		if err := l.conn.Send(m); err != nil {
@@ -102,7 +105,7 @@ func (l *lane) run(t *testing.T, order runner.Order, cancelAt string) (ending st
 			}
 		case runner.Step:
 			if m.I == 1 {
-				send(runner.CheckpointOrder{Attempt: order.Attempt, AtStep: 1}) // too late
+				send(runner.CheckpointOrder{Attempt: order.Attempt, AtStep: 1}) // this order arrives after its step has passed
 			}
 		case runner.Checkpoint:
 			saved = m
@@ -111,14 +114,16 @@ func (l *lane) run(t *testing.T, order runner.Order, cancelAt string) (ending st
 			return "ok", saved
 		case runner.Failure:
 			if m.Retryable || strings.Contains(m.Message, "\n") {
-				t.Errorf("%+v is retryable or has several lines", m)
+				t.Errorf("the failure %+v is retryable or has several lines, want neither", m)
 			}
 			return m.Error.Error(), saved
 		}
 	}
 }
 
-func (l *lane) expect(t *testing.T, order runner.Order, want string, faults ...string) runner.Checkpoint {
+// expectEnding runs the order with the given faults, and checks that the run's ending starts with want. Each fault is
+// the name of a file that the script in testdata looks for.
+func (l *lane) expectEnding(t *testing.T, order runner.Order, want string, faults ...string) runner.Checkpoint {
 	t.Helper()
 	for _, fault := range faults {
 		must(os.Create(filepath.Join(l.dir, fault))).Close()
@@ -134,10 +139,10 @@ func (l *lane) expect(t *testing.T, order runner.Order, want string, faults ...s
 func TestProgram_WithoutTorch(t *testing.T) {
 	t.Parallel()
 	l := openLane(t, simulatedGPUs(1), pythontest.Interpreter(t, "pytest"), "-S", "-E", "testdata/faulty.py")
-	l.expect(t, l.order("node"), "check_torch: ")
+	l.expectEnding(t, l.order("node"), "check_torch: ")
 }
 
-// A broken installation raises other errors than ImportError, and they may quote the environment.
+// A broken installation raises errors other than ImportError, and their messages may quote secrets from the environment.
 func TestProgram_WithBrokenTorch(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

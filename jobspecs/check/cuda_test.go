@@ -35,7 +35,7 @@ func TestTraining_Check_ImitatedCUDA(t *testing.T) {
 	l := openLane(t, gpus, python, "testdata/imitated_cuda.py")
 
 	t.Run("each worker of a node binds its own GPU", func(t *testing.T) {
-		l.expect(t, l.order("required"), "check_all_reduce: ")
+		l.expectEnding(t, l.order("required"), "check_all_reduce: ")
 		l.expectOwnDevices(t, 0, len(gpus))
 	})
 	t.Run("each worker of a pair binds its own GPU", func(t *testing.T) {
@@ -45,10 +45,10 @@ func TestTraining_Check_ImitatedCUDA(t *testing.T) {
 		order.World = 2
 		order.Peers = []string{"127.0.0.1", "127.0.0.1"}
 		for rank, member := range []*lane{l, partner} {
-			own := order
-			own.Rank = rank
-			own.OutputDir = member.dir
-			members.Go(func() { member.expect(t, own, "check_all_reduce: ") })
+			memberOrder := order
+			memberOrder.Rank = rank
+			memberOrder.OutputDir = member.dir
+			members.Go(func() { member.expectEnding(t, memberOrder, "check_all_reduce: ") })
 		}
 		members.Wait()
 		l.expectOwnDevices(t, 0, len(gpus))
@@ -59,10 +59,10 @@ func TestTraining_Check_ImitatedCUDA(t *testing.T) {
 			t.Error(got)
 		}
 	})
-	t.Run("software is not blamed on the GPUs", func(t *testing.T) {
-		l.expect(t, l.order("required"), "check_cuda: "+all+": RuntimeError: The NVIDIA driver on your system is too old", "old-driver."+nodeName)
-		l.expect(t, l.order("required"), "check_cuda: "+all+": AcceleratorError: CUDA error: no kernel image", "old-gpu."+nodeName)
-		l.expect(t, l.order("required"), "check_gpu_memory_in_use: "+all, "full."+nodeName)
-		l.expect(t, l.order("required"), "check_torch: "+all, "no-nccl."+nodeName)
+	t.Run("software errors are not reported as hardware faults", func(t *testing.T) {
+		l.expectEnding(t, l.order("required"), "check_cuda: "+all+": RuntimeError: The NVIDIA driver on your system is too old", "old-driver."+nodeName)
+		l.expectEnding(t, l.order("required"), "check_cuda: "+all+": AcceleratorError: CUDA error: no kernel image", "old-gpu."+nodeName)
+		l.expectEnding(t, l.order("required"), "check_gpu_memory_in_use: "+all, "full."+nodeName)
+		l.expectEnding(t, l.order("required"), "check_torch: "+all, "no-nccl."+nodeName)
 	})
 }

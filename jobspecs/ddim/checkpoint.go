@@ -15,7 +15,7 @@ func (r *run) restore() (*sampler.State, error) {
 	if resume == nil {
 		return nil, nil
 	}
-	first, frames := r.share(r.order.Rank)
+	first, frames := r.frameRange(r.order.Rank)
 	var states []*sampler.State
 	for _, shard := range resume.Shards {
 		state, err := readShard(shard)

@@ -11,67 +11,68 @@ import (
 )
 
 // denoise advances the state to the last step. Non-finite values do not stop it, because the scheduler sees them in
-// the step reports and decides what to do. They do make it fail at the end, so no video is written.
+// the step reports and decides what to do. They do make denoise fail at the end, so that no video is written.
 func (r *run) denoise(ctx context.Context, s *sampler.Sampler, state *sampler.State) error {
 	if err := s.Check(state); err != nil {
 		return &runner.Error{Class: runner.ClassBadCheckpoint, Message: err.Error()}
 	}
-	r.goodStep = state.Step
+	r.lastGoodStep = state.Step
 	for state.Step < r.Steps {
 		if err := r.step(ctx, s, state); err != nil {
 			return err
 		}
 	}
-	return r.allFinite(ctx)
+	return r.checkAllRanksFinite(ctx)
 }
 
-// allFinite fails on all ranks if any rank has non-finite values. The error names the rank that had them first.
-func (r *run) allFinite(ctx context.Context) error {
-	since := make([]float64, r.order.World)
-	since[r.order.Rank] = float64(r.badSince)
-	since, err := r.group.SumInOrder(ctx, [][]float64{since})
+// checkAllRanksFinite returns an error on every rank if any rank has non-finite values. The error names the rank that
+// had them first.
+func (r *run) checkAllRanksFinite(ctx context.Context) error {
+	firstBadSteps := make([]float64, r.order.World)
+	firstBadSteps[r.order.Rank] = float64(r.firstNonFiniteStep)
+	firstBadSteps, err := r.group.SumInOrder(ctx, [][]float64{firstBadSteps})
 	if err != nil {
 		return err
 	}
-	first := -1
-	for rank, step := range since {
-		if step > 0 && (first < 0 || step < since[first]) {
-			first = rank
+	firstBadRank := -1
+	for rank, step := range firstBadSteps {
+		if step > 0 && (firstBadRank < 0 || step < firstBadSteps[firstBadRank]) {
+			firstBadRank = rank
 		}
 	}
-	if first < 0 {
+	if firstBadRank < 0 {
 		return nil
 	}
-	r.group.Leave() // a clean exit, because all ranks have the same result
-	e := &runner.Error{Class: runner.ClassNotFinite, Message: fmt.Sprintf("rank %d has non-finite values since step %.0f", first, since[first])}
-	if first != r.order.Rank {
-		e.Rank = &first
+	r.group.Leave() // leave cleanly, because all ranks have reached the same conclusion
+	failure := &runner.Error{Class: runner.ClassNotFinite, Message: fmt.Sprintf("rank %d has non-finite values since step %.0f", firstBadRank, firstBadSteps[firstBadRank])}
+	if firstBadRank != r.order.Rank {
+		failure.Rank = &firstBadRank
 	}
-	return e
+	return failure
 }
 
-// step runs one step, pads it to the configured duration, and reports it. It then verifies the step and saves the
-// state, if those are due.
+// step runs one step, sleeps for the rest of the configured step duration, and reports the step. It then verifies the
+// step and saves the state, if those are due.
 func (r *run) step(ctx context.Context, s *sampler.Sampler, state *sampler.State) error {
 	var before *sampler.State
-	if next := state.Step + 1; r.neighbor != nil && (next%r.VerifyEvery == 0 || next == r.Steps) {
+	if next := state.Step + 1; r.neighborSampler != nil && (next%r.VerifyEvery == 0 || next == r.Steps) {
 		before = state.Clone()
 	}
 	started := time.Now()
-	r.reducer.startStep(r.wrongSum(state.Step + 1))
+	r.reducer.startStep(r.shouldCorruptSum(state.Step + 1))
 	outcome, err := s.Step(ctx, state)
 	if err != nil {
 		return err
 	}
-	r.corrupt(state)
-	worked := time.Since(started) - r.reducer.waited
-	padding := max(0, time.Duration(r.StepMillis)*time.Millisecond-worked) + r.delay(state.Step)
+	r.corruptLatents(state)
+	computeTime := time.Since(started) - r.reducer.waited
+	padding := max(0, time.Duration(r.StepMillis)*time.Millisecond-computeTime) + r.extraDelay(state.Step)
 	if err := r.pause(ctx, padding); err != nil {
 		return err
 	}
 	finite := state.Finite()
-	if !finite && r.badSince == 0 {
-		r.badSince = state.Step
+	if !finite && r.firstNonFiniteStep == 0 {
+		r.firstNonFiniteStep = state.Step
 	}
 	r.progress.Step(runner.Step{
 		I: r.reportedStep(state.Step), N: r.Steps, Millis: float64((time.Since(started) - r.reducer.waited).Microseconds()) / 1000,
@@ -88,7 +89,7 @@ func (r *run) step(ctx context.Context, s *sampler.Sampler, state *sampler.State
 	return r.injectFaults(ctx, state.Step)
 }
 
-// pause sleeps, and returns early with an error if the run cannot continue.
+// pause sleeps for the duration. It returns early with an error if the run cannot continue.
 func (r *run) pause(ctx context.Context, duration time.Duration) error {
 	timer := time.NewTimer(duration)
 	defer timer.Stop()
@@ -103,14 +104,15 @@ func (r *run) pause(ctx context.Context, duration time.Duration) error {
 // reducer adapts the group to sampler.Reducer. It measures how long a step waited for the other ranks, because
 // stragglers are detected by their own compute time.
 type reducer struct {
-	group  *allreduce.Group
-	waited time.Duration
-	wrong  bool // see params.wrong
+	group      *allreduce.Group
+	waited     time.Duration
+	corruptSum bool // corrupt the sum in this step, as params.wrong requests
 }
 
-func (r *reducer) startStep(wrong bool) {
+// startStep resets the waiting time, and sets whether the next step's sum is corrupted.
+func (r *reducer) startStep(corruptSum bool) {
 	r.waited = 0
-	r.wrong = wrong
+	r.corruptSum = corruptSum
 }
 
 // SumInOrder implements sampler.Reducer.
@@ -118,7 +120,7 @@ func (r *reducer) SumInOrder(ctx context.Context, perFrame [][]float64) ([]float
 	started := time.Now()
 	sum, err := r.group.SumInOrder(ctx, perFrame)
 	r.waited += time.Since(started)
-	if r.wrong && err == nil {
+	if r.corruptSum && err == nil {
 		flipBit(sum)
 	}
 	return sum, err

@@ -20,7 +20,7 @@ import (
 // faults holds the fault injections with which the scheduler's tests break a run. The header of ddim.nomad.hcl
 // describes them.
 type faults struct {
-	// These fire once, between two steps.
+	// These faults fire once, between two steps.
 	Fail   *fault `json:"fail"`
 	Exit   *fault `json:"exit"`
 	Hang   *fault `json:"hang"`
@@ -29,7 +29,7 @@ type faults struct {
 	Flood  *fault `json:"flood"`
 	Babble *fault `json:"babble"`
 
-	// These apply to every step after the given one.
+	// These faults apply to every step after fault.Step.
 	Slow  *fault `json:"slow"`
 	NaN   *fault `json:"nan"`
 	Wrong *fault `json:"wrong"`
@@ -39,30 +39,30 @@ type faults struct {
 // fault selects the ranks, step and attempt of an injected fault, and holds its parameters.
 type fault struct {
 	Rank    int    `json:"rank"`
-	GPU     string `json:"gpu"`     // a UUID; selects whichever rank uses that GPU
+	GPU     string `json:"gpu"`     // a GPU's UUID; selects whichever rank uses that GPU
 	All     bool   `json:"all"`     // selects every rank
-	Step    int    `json:"step"`    // fires after this step; 0 means before the first
-	Attempt int    `json:"attempt"` // 0 means every attempt
+	Step    int    `json:"step"`    // the fault fires after this step; 0 means before the first
+	Attempt int    `json:"attempt"` // the attempt to affect; 0 means every attempt
 
-	Class     string `json:"class"`     // for fail
-	Retryable bool   `json:"retryable"` // for fail
-	Message   string `json:"message"`   // for fail
-	Code      int    `json:"code"`      // for exit
-	MB        uint16 `json:"mb"`        // for leak, and per second for flood
-	Millis    uint16 `json:"ms"`        // for slow
-	Reduced   bool   `json:"reduced"`   // for wrong: corrupt the reduced sum instead of the latents
-	Steps     uint16 `json:"steps"`     // for lie
+	Class     string `json:"class"`     // fail: the error's class
+	Retryable bool   `json:"retryable"` // fail: whether the error is retryable
+	Message   string `json:"message"`   // fail: the error's message
+	Code      int    `json:"code"`      // exit: the exit code
+	MB        uint16 `json:"mb"`        // leak: MiB to allocate; flood: MiB to log per second
+	Millis    uint16 `json:"ms"`        // slow: extra time for each step
+	Reduced   bool   `json:"reduced"`   // wrong: corrupt the reduced sum instead of the latents
+	Steps     uint16 `json:"steps"`     // lie: how many steps to add to the reported step
 }
 
-// childLife is the lifetime of the process that params.fork leaves behind.
-const childLife = 10 * time.Minute
+// orphanLifetime is the lifetime of the process that params.fork leaves behind.
+const orphanLifetime = 10 * time.Minute
 
 // injectFaults injects the faults that are due after a step.
 func (r *run) injectFaults(ctx context.Context, step int) error {
 	for _, effect := range []struct {
 		name   string
 		fault  *fault
-		strike func(context.Context, fault) error
+		inject func(context.Context, fault) error
 	}{
 		{"leak", r.Leak, r.leak},
 		{"fork", r.Fork, r.fork},
@@ -76,7 +76,7 @@ func (r *run) injectFaults(ctx context.Context, step int) error {
 			continue
 		}
 		r.log.Printf("rank %d after step %d: injecting the fault params.%s", r.order.Rank, step, effect.name)
-		if err := effect.strike(ctx, *effect.fault); err != nil {
+		if err := effect.inject(ctx, *effect.fault); err != nil {
 			return err
 		}
 	}
@@ -89,11 +89,12 @@ func (r *run) selects(f *fault) bool {
 		return false
 	}
 	if f.GPU != "" {
-		return f.GPU == r.gpu
+		return f.GPU == r.gpuUUID
 	}
 	return f.All || f.Rank == r.order.Rank
 }
 
+// fail returns the error that params.fail describes.
 func (r *run) fail(_ context.Context, f fault) error {
 	failure := &runner.Error{Class: cmp.Or(f.Class, "injected"), Retryable: f.Retryable, Message: f.Message}
 	if failure.Message == "" {
@@ -112,9 +113,9 @@ func (r *run) leak(_ context.Context, f fault) error {
 	return nil
 }
 
-// fork leaves a process behind, in a new session.
+// fork starts a process in a new session, and leaves it running as an orphan.
 func (r *run) fork(context.Context, fault) error {
-	child := exec.Command("sleep", strconv.Itoa(int(childLife.Seconds())))
+	child := exec.Command("sleep", strconv.Itoa(int(orphanLifetime.Seconds())))
 	child.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := child.Start(); err != nil {
 		return fmt.Errorf("start an orphan process for params.fork: %w", err)
@@ -123,7 +124,7 @@ func (r *run) fork(context.Context, fault) error {
 	return child.Process.Release()
 }
 
-// flood fills the log until the run ends.
+// flood writes to the log at the fault's rate until the run ends.
 func (r *run) flood(ctx context.Context, f fault) error {
 	const pause = 10 * time.Millisecond
 	line := strings.Repeat("a flood of words ", 60) + "\n"
@@ -149,12 +150,12 @@ func (r *run) babble(ctx context.Context, _ fault) error {
 	return nil
 }
 
-// activeIn reports whether a continuous fault applies to the given step.
-func (r *run) activeIn(f *fault, step int) bool { return r.selects(f) && step > f.Step }
+// isActiveInStep reports whether a continuous fault, such as slow or nan, applies to the given step.
+func (r *run) isActiveInStep(f *fault, step int) bool { return r.selects(f) && step > f.Step }
 
-// delay returns the extra time that a slow rank takes for the step.
-func (r *run) delay(step int) time.Duration {
-	if r.activeIn(r.Slow, step) {
+// extraDelay returns the extra time that params.slow adds to the step on this rank.
+func (r *run) extraDelay(step int) time.Duration {
+	if r.isActiveInStep(r.Slow, step) {
 		return time.Duration(r.Slow.Millis) * time.Millisecond
 	}
 	return 0
@@ -162,26 +163,30 @@ func (r *run) delay(step int) time.Duration {
 
 // reportedStep returns the step that this rank reports as complete, which params.lie inflates.
 func (r *run) reportedStep(step int) int {
-	if r.activeIn(r.Lie, step) {
+	if r.isActiveInStep(r.Lie, step) {
 		return min(step+int(r.Lie.Steps), r.params.Steps)
 	}
 	return step
 }
 
-// corrupt applies the nan and wrong faults to the latents after a step, whether this rank's own or one that it verifies.
-func (r *run) corrupt(state *sampler.State) {
-	if r.activeIn(r.NaN, state.Step) {
+// corruptLatents applies the faults params.nan and params.wrong to the latents after a step. It is called both for
+// this rank's own steps and for those that it repeats to verify another rank.
+func (r *run) corruptLatents(state *sampler.State) {
+	if r.isActiveInStep(r.NaN, state.Step) {
 		state.Latents[0][0] = float32(math.NaN())
 	}
-	if r.activeIn(r.Wrong, state.Step) && !r.Wrong.Reduced {
+	if r.isActiveInStep(r.Wrong, state.Step) && !r.Wrong.Reduced {
 		x := &state.Latents[0][0]
 		*x = math.Float32frombits(math.Float32bits(*x) ^ 1<<20)
 	}
 }
 
-// wrongSum reports whether this rank's reduced sum should be corrupted in the step.
-func (r *run) wrongSum(step int) bool { return r.activeIn(r.Wrong, step) && r.Wrong.Reduced }
+// shouldCorruptSum reports whether this rank's reduced sum should be corrupted in the step.
+func (r *run) shouldCorruptSum(step int) bool {
+	return r.isActiveInStep(r.Wrong, step) && r.Wrong.Reduced
+}
 
+// flipBit flips the lowest bit of the first number.
 func flipBit(sum []float64) { sum[0] = math.Float64frombits(math.Float64bits(sum[0]) ^ 1) }
 
 // stayMute connects to the keeper and sends nothing.

@@ -18,27 +18,27 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
-// A straggler is identified by its own compute time, because its peers only wait longer. The fault follows the GPU,
-// whichever rank uses it.
+// A straggler is identified by its own compute time, because its peers only wait longer. The fault affects whichever
+// rank uses the named GPU.
 func TestFault_SlowGPU(t *testing.T) {
 	o := runGang(t, t.Context(), 3, shortParams(`,"slow":{"gpu":"GPU-1","step":2,"ms":400}`), nil, 0)
-	o.video(t)
-	for rank, p := range o.progress {
+	o.requireVideo(t)
+	for rank, progress := range o.progress {
 		var millis []float64
-		for _, s := range p.steps[2:] {
+		for _, s := range progress.steps[2:] {
 			millis = append(millis, s.Millis)
 		}
 		if slow := slices.Min(millis) >= 400; slow != (rank == 1) {
-			t.Errorf("rank %d worked for %v ms", rank, millis)
+			t.Errorf("rank %d computed for %v ms; only rank 1 should take 400 ms or more", rank, millis)
 		}
 	}
 }
 
 func TestFault_AllRanks(t *testing.T) {
 	o := runGang(t, t.Context(), 3, shortParams(`,"slow":{"all":true,"step":5,"ms":400}`), nil, 0)
-	o.video(t)
-	for rank, p := range o.progress {
-		if millis := p.steps[5].Millis; millis < 400 {
+	o.requireVideo(t)
+	for rank, progress := range o.progress {
+		if millis := progress.steps[5].Millis; millis < 400 {
 			t.Errorf("rank %d worked for %v ms in the last step, want at least 400", rank, millis)
 		}
 	}
@@ -47,18 +47,18 @@ func TestFault_AllRanks(t *testing.T) {
 // The step reports show which rank had non-finite values first, and no video is written.
 func TestFault_NonFiniteValues(t *testing.T) {
 	o := runGang(t, t.Context(), 3, shortParams(`,"nan":{"rank":1,"step":2}`), nil, 0)
-	for rank, p := range o.progress {
+	for rank, progress := range o.progress {
 		want := []bool{true, true, rank != 1, false, false, false}
 		var got []bool
-		for _, s := range p.steps {
+		for _, s := range progress.steps {
 			got = append(got, s.Finite)
 		}
 		if !slices.Equal(got, want) {
 			t.Errorf("rank %d: finite %v, want %v", rank, got, want)
 		}
-		var e *runner.Error
-		if !errors.As(o.errs[rank], &e) || e.Class != runner.ClassNotFinite || e.Message != "rank 1 has non-finite values since step 3" {
-			t.Errorf("rank %d: %v", rank, o.errs[rank])
+		var runErr *runner.Error
+		if !errors.As(o.errs[rank], &runErr) || runErr.Class != runner.ClassNotFinite || runErr.Message != "rank 1 has non-finite values since step 3" {
+			t.Errorf("rank %d returned %v, want an error that names rank 1 and step 3", rank, o.errs[rank])
 		}
 	}
 }
@@ -66,55 +66,55 @@ func TestFault_NonFiniteValues(t *testing.T) {
 func TestFault_WrongSumChangesTheCRC(t *testing.T) {
 	o := runGang(t, t.Context(), 3, shortParams(`,"wrong":{"rank":2,"step":3,"reduced":true}`), nil, 0)
 	for i := range 6 {
-		peer, same := o.progress[0].steps[i].CRC, o.progress[1].steps[i].CRC
-		if own := o.progress[2].steps[i].CRC; same != peer || (own != peer) != (i >= 3) {
-			t.Errorf("step %d: CRCs %08x, %08x, %08x", i+1, peer, same, own)
+		crc0, crc1 := o.progress[0].steps[i].CRC, o.progress[1].steps[i].CRC
+		if faultyCRC := o.progress[2].steps[i].CRC; crc1 != crc0 || (faultyCRC != crc0) != (i >= 3) {
+			t.Errorf("step %d: the ranks' CRCs are %08x, %08x, %08x; only the last should differ, from step 4 on", i+1, crc0, crc1, faultyCRC)
 		}
 	}
 }
 
 func TestFault_LieInflatesReportedSteps(t *testing.T) {
 	o := runGang(t, t.Context(), 2, shortParams(`,"lie":{"rank":1,"step":2,"steps":3}`), nil, 0)
-	o.video(t)
+	o.requireVideo(t)
 	var reported []int
 	for _, s := range o.progress[1].steps {
 		reported = append(reported, s.I)
 	}
 	if want := []int{1, 2, 6, 6, 6, 6}; !slices.Equal(reported, want) {
-		t.Errorf("it says %v, want %v", reported, want)
+		t.Errorf("rank 1 reported the steps %v, want %v", reported, want)
 	}
 }
 
 // Silent corruption is detected at the next verified step, and the faulty rank is named, whichever value it corrupts.
 func TestVerify_NamesTheFaultyRank(t *testing.T) {
-	want := runGang(t, t.Context(), 1, shortParams(""), nil, 0).video(t)
-	if runGang(t, t.Context(), 3, shortParams(`,"verify_every":2`), nil, 0).video(t) != want {
-		t.Error("another video when the ranks verify each other")
+	want := runGang(t, t.Context(), 1, shortParams(""), nil, 0).requireVideo(t)
+	if runGang(t, t.Context(), 3, shortParams(`,"verify_every":2`), nil, 0).requireVideo(t) != want {
+		t.Error("the video changes when the ranks verify each other")
 	}
 	for _, c := range []struct {
-		world, culprit int
-		every, from    int // from is the last correct step
-		found          int
-		more           string
+		worldSize, culprit  int
+		every, lastGoodStep int // every is verify_every, and lastGoodStep is the last correct step
+		detectedAtStep      int
+		extraFields         string
 	}{{3, 0, 2, 2, 4, ""}, {3, 2, 4, 4, 6, ""}, {4, 3, 2, 2, 4, `,"reduced":true`}} {
-		fault := fmt.Sprintf(`,"verify_every":%d,"wrong":{"gpu":"GPU-%d","step":%d%s}`, c.every, c.culprit, c.from, c.more)
-		o := runGang(t, t.Context(), c.world, shortParams(fault), nil, 0)
+		fault := fmt.Sprintf(`,"verify_every":%d,"wrong":{"gpu":"GPU-%d","step":%d%s}`, c.every, c.culprit, c.lastGoodStep, c.extraFields)
+		o := runGang(t, t.Context(), c.worldSize, shortParams(fault), nil, 0)
 		for rank, err := range o.errs {
-			var e *runner.Error
-			if !errors.As(err, &e) || e.Class != runner.ClassCorrupt || !e.Retryable || e.GoodStep != c.from ||
-				(e.Rank == nil) != (rank == c.culprit) || e.Rank != nil && *e.Rank != c.culprit {
-				t.Errorf("rank %d of %d says %+v, want that rank %d is wrong after step %d", rank, c.world, err, c.culprit, c.from)
+			var runErr *runner.Error
+			if !errors.As(err, &runErr) || runErr.Class != runner.ClassCorrupt || !runErr.Retryable || runErr.GoodStep != c.lastGoodStep ||
+				(runErr.Rank == nil) != (rank == c.culprit) || runErr.Rank != nil && *runErr.Rank != c.culprit {
+				t.Errorf("rank %d of %d returned %+v, want an error that blames rank %d, with step %d as the last good one", rank, c.worldSize, err, c.culprit, c.lastGoodStep)
 			}
-			if n := len(o.progress[rank].steps); n != c.found {
-				t.Errorf("rank %d of %d ended at step %d, want %d", rank, c.world, n, c.found)
+			if n := len(o.progress[rank].steps); n != c.detectedAtStep {
+				t.Errorf("rank %d of %d ended at step %d, want %d", rank, c.worldSize, n, c.detectedAtStep)
 			}
 		}
 	}
 	o := runGang(t, t.Context(), 2, shortParams(`,"verify_every":2,"wrong":{"rank":0}`), nil, 0)
 	for rank, err := range o.errs {
-		var e *runner.Error
-		if !errors.As(err, &e) || e.Class != runner.ClassDisputed || e.Rank == nil || *e.Rank != 1-rank || e.GoodStep != 0 {
-			t.Errorf("rank %d of 2 says %+v", rank, err)
+		var runErr *runner.Error
+		if !errors.As(err, &runErr) || runErr.Class != runner.ClassDisputed || runErr.Rank == nil || *runErr.Rank != 1-rank || runErr.GoodStep != 0 {
+			t.Errorf("rank %d of 2 returned %+v, want a dispute with the other rank", rank, err)
 		}
 	}
 }
@@ -125,10 +125,10 @@ type cancelingWriter struct {
 	cancel    context.CancelFunc
 }
 
-func (s *cancelingWriter) Write(data []byte) (int, error) {
-	s.remaining -= len(data)
-	if s.remaining <= 0 {
-		s.cancel()
+func (w *cancelingWriter) Write(data []byte) (int, error) {
+	w.remaining -= len(data)
+	if w.remaining <= 0 {
+		w.cancel()
 	}
 	return len(data), nil
 }
@@ -145,10 +145,10 @@ func TestFault_FloodFillsTheLog(t *testing.T) {
 }
 
 func TestFault_BabbleSendsMessagesUntilCancelled(t *testing.T) {
-	l := openLane(t, func() int { return start(t.Context(), nil) })
-	l.order(1, shortParams(`,"step_ms":600000,"babble":{"rank":0}`))
+	l := openLane(t, func() int { return runMain(t.Context(), nil) })
+	l.sendOrder(1, shortParams(`,"step_ms":600000,"babble":{"rank":0}`))
 	for n := 0; n < 1000; {
-		if m, is := l.next().(runner.Stage); is && m.Stage == "babble" {
+		if m, is := l.receive().(runner.Stage); is && m.Stage == "babble" {
 			n++
 		}
 	}
@@ -169,7 +169,7 @@ func TestFault_LeakAndFork(t *testing.T) {
 		r.Fork = nil
 	}
 	if len(r.leaked) != 2 || len(r.leaked[1]) != 2<<20 {
-		t.Errorf("two runs leaked %d blocks", len(r.leaked))
+		t.Errorf("two runs leaked %d blocks, want 2 blocks of 2 MiB", len(r.leaked))
 	}
 	found := regexp.MustCompile(`process (\d+) stays behind`).FindStringSubmatch(logged.String())
 	if found == nil {
@@ -204,14 +204,14 @@ func TestFault_MuteSendsNothing(t *testing.T) {
 	t.Setenv("LOCAL_RANK", "3")
 	ctx, cancel := context.WithCancel(t.Context())
 	code := make(chan int, 1)
-	go func() { code <- start(ctx, []string{"-mute", "3"}) }()
+	go func() { code <- runMain(ctx, []string{"-mute", "3"}) }()
 	conn, err := socket.Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
 	cancel()
-	if said, err := io.ReadAll(conn); err != nil || len(said) > 0 || <-code != 0 {
-		t.Errorf("it said %q, %v", said, err)
+	if received, err := io.ReadAll(conn); err != nil || len(received) > 0 || <-code != 0 {
+		t.Errorf("the mute runner sent %q (error %v), want nothing and exit code 0", received, err)
 	}
 }
 
@@ -222,7 +222,7 @@ func TestOwnGPU(t *testing.T) {
 		t.Setenv("NVIDIA_VISIBLE_DEVICES", c.visible)
 		t.Setenv("LOCAL_RANK", c.local)
 		if got := ownGPU(); got != c.want {
-			t.Errorf("%+v: got %q", c, got)
+			t.Errorf("%+v: ownGPU() = %q", c, got)
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
-func TestPromptIsNotLogged(t *testing.T) {
+func TestRun_DoesNotLogThePrompt(t *testing.T) {
 	t.Setenv("PATH", "") // a GIF is quicker than ffmpeg
 	params := []byte(`{"prompt":"a confidential ball","negative_prompt":"confidential","steps":2,"frames":1,"width":64,"height":64,"clips":2}`)
 	orders, err := ordersFor(runner.Attempt{Gang: "sea", Number: 1}, 1, params, t.TempDir())

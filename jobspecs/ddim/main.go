@@ -24,22 +24,22 @@ import (
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	code := start(ctx, os.Args[1:])
+	code := runMain(ctx, os.Args[1:])
 	stop()
 	os.Exit(code)
 }
 
-// start runs the command, and returns its exit code: 0 for success, 1 for failure, and 2 for a usage error.
-func start(ctx context.Context, args []string) int {
-	p := &program{gpu: ownGPU(), log: log.New(os.Stderr, "gangd-ddim: ", 0)}
+// runMain runs the command, and returns its exit code: 0 for success, 1 for failure, and 2 for a usage error.
+func runMain(ctx context.Context, args []string) int {
+	p := &program{gpuUUID: ownGPU(), log: log.New(os.Stderr, "gangd-ddim: ", 0)}
 	var cli standalone
 	flags := flag.NewFlagSet("gangd-ddim", flag.ContinueOnError)
-	flags.DurationVar(&p.load, "load", 0, "simulated `duration` of loading the weights")
+	flags.DurationVar(&p.loadTime, "load", 0, "simulated `duration` of loading the weights")
 	flags.DurationVar(&p.joinTimeout, "join-timeout", allreduce.DefaultJoinTimeout, "timeout for all ranks to join at startup")
 	flags.DurationVar(&p.peerTimeout, "peer-timeout", allreduce.DefaultOpTimeout, "timeout for a rank to respond within a step")
 	mute := flags.String("mute", "", "fault injection: the process with this `LOCAL_RANK` connects to its keeper but sends nothing")
-	p.models.flags(flags)
-	cli.flags(flags)
+	p.models.registerFlags(flags)
+	cli.registerFlags(flags)
 	flags.Usage = func() {
 		fmt.Fprintf(flags.Output(), "usage: gangd-ddim [flags]\n\nRuns under a keeper if %s is set; otherwise renders one video standalone from -prompt or -params.\n\n", runner.EnvSocket)
 		flags.PrintDefaults()
@@ -53,10 +53,10 @@ func start(ctx context.Context, args []string) int {
 		p.log.Printf("unexpected argument %q", flags.Arg(0))
 		return 2
 	}
-	if cli.requested() {
+	if cli.isRequested() {
 		return cli.run(ctx, p)
 	}
-	serve := func() error { return runner.Serve(ctx, served{p}) }
+	serve := func() error { return runner.Serve(ctx, keeperProgram{p}) }
 	if *mute != "" && *mute == os.Getenv("LOCAL_RANK") {
 		serve = func() error { return stayMute(ctx) }
 	}

@@ -18,13 +18,13 @@ func (r *run) sendNotices() {
 	}
 }
 
-// notices returns a sentence for each param without an effect. Customers see them, so none quotes a prompt.
+// notices returns a sentence for each param that has no effect. Customers see these sentences, so they never quote a prompt.
 func (p params) notices() []string {
 	var messages []string
-	if isUnreadable(p.Prompt) {
+	if hasOnlyUnknownWords(p.Prompt) {
 		messages = append(messages, "The prompt has no effect, because the model knows none of its words.")
 	}
-	if isUnreadable(p.NegativePrompt) {
+	if hasOnlyUnknownWords(p.NegativePrompt) {
 		messages = append(messages, "The negative prompt has no effect, because the model knows none of its words.")
 	}
 	if p.Eta != defaultParams().Eta && p.Sampler != sampler.DPMpp2MSDE {
@@ -33,6 +33,7 @@ func (p params) notices() []string {
 	return messages
 }
 
-func isUnreadable(prompt string) bool {
+// hasOnlyUnknownWords reports whether the prompt is not blank, but has no word of the bank's vocabulary.
+func hasOnlyUnknownWords(prompt string) bool {
 	return strings.TrimSpace(prompt) != "" && !bank.HasKnownWord(prompt)
 }

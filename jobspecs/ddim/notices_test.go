@@ -10,8 +10,8 @@ import (
 
 // A later field of a JSON object replaces an earlier one, so each case appends its fields to those of shortParams.
 
-// videoParams holds an alternative value for each param that changes the video. The prompt of shortParams leaves only
-// the light unspecified.
+// videoParams holds an alternative value for each param that changes the video. The negative prompt is "day", because
+// light is the only attribute that the prompt of shortParams leaves unspecified.
 var videoParams = map[string]string{
 	"prompt":          `,"prompt":"a green boat"`,
 	"negative_prompt": `,"negative_prompt":"day"`,
@@ -22,7 +22,8 @@ var videoParams = map[string]string{
 	"fps":             `,"fps":10`,
 }
 
-// samplerParams change the steps. The video may be the same, because the samplers converge on one of a few clips.
+// samplerParams holds the params that change the intermediate steps. The video may stay the same, because the
+// samplers converge on one of a few clips.
 var samplerParams = map[string]struct{ before, change string }{
 	"steps":   {"", `,"steps":7`},
 	"sampler": {"", `,"sampler":"dpmpp_2m_sde"`},
@@ -43,13 +44,13 @@ func renderWithoutNotices(t *testing.T, fields string) outcome {
 	t.Helper()
 	o := runGang(t, t.Context(), 1, shortParams(fields), nil, 0)
 	if warnings := o.progress[0].warnings; len(warnings) > 0 {
-		t.Errorf("%s: got the warnings %+v", fields, warnings)
+		t.Errorf("%s: got the warnings %+v, want none", fields, warnings)
 	}
 	return o
 }
 
 func TestParams_EachHasAnEffect(t *testing.T) {
-	plain := renderWithoutNotices(t, "").video(t)
+	plain := renderWithoutNotices(t, "").requireVideo(t)
 	for _, field := range reflect.VisibleFields(reflect.TypeFor[params]()) {
 		name := field.Tag.Get("json")
 		isFault := field.Anonymous || len(field.Index) > 1
@@ -58,8 +59,8 @@ func TestParams_EachHasAnEffect(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) {
 			if change, ok := videoParams[name]; ok {
-				if renderWithoutNotices(t, change).video(t) == plain {
-					t.Error("the video is the same")
+				if renderWithoutNotices(t, change).requireVideo(t) == plain {
+					t.Error("changing the param did not change the video")
 				}
 				return
 			}
@@ -70,7 +71,7 @@ func TestParams_EachHasAnEffect(t *testing.T) {
 			before := renderWithoutNotices(t, c.before)
 			after := renderWithoutNotices(t, c.before+c.change)
 			if slices.Equal(before.checksums(), after.checksums()) {
-				t.Error("the steps are the same")
+				t.Error("changing the param did not change the steps' checksums")
 			}
 		})
 	}
@@ -87,20 +88,20 @@ func TestParams_IgnoredOnesGetANotice(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := runGang(t, t.Context(), 2, shortParams(c.ignored), nil, 0)
-			if o.video(t) != renderWithoutNotices(t, c.blank).video(t) {
-				t.Error("the param changes the video")
+			if o.requireVideo(t) != renderWithoutNotices(t, c.blank).requireVideo(t) {
+				t.Error("the param changes the video, although it should be ignored")
 			}
 			want := []runner.Warning{{Class: "input_ignored", Message: c.notice}}
 			if got := o.progress[0].warnings; !slices.Equal(got, want) {
 				t.Errorf("rank 0's warnings are %+v, want %+v", got, want)
 			}
 			if got := o.progress[1].warnings; len(got) > 0 {
-				t.Errorf("rank 1 has the warnings %+v", got)
+				t.Errorf("rank 1 sent the warnings %+v, want none", got)
 			}
 		})
 	}
 }
 
 func TestPrompt_WithSomeKnownWordsGetsNoNotice(t *testing.T) {
-	renderWithoutNotices(t, `,"prompt":"a walrus on the beach"`).video(t)
+	renderWithoutNotices(t, `,"prompt":"a walrus on the beach"`).requireVideo(t)
 }

@@ -21,13 +21,13 @@ type params struct {
 	Steps          int            `json:"steps"`
 	Sampler        sampler.Solver `json:"sampler"`
 	Eta            float64        `json:"eta"`
-	Width          int            `json:"width"`  // of the video, in pixels
-	Height         int            `json:"height"` // of the video, in pixels
+	Width          int            `json:"width"`  // the video's width in pixels
+	Height         int            `json:"height"` // the video's height in pixels
 	Frames         int            `json:"frames"`
 	FPS            int            `json:"fps"`
-	Clips          int            `json:"clips"`        // how many of the bank's clips to consider: the best matches for the prompt
+	Clips          int            `json:"clips"`        // how many clips to consider; those that best match the prompt are used
 	StepMillis     int            `json:"step_ms"`      // a step takes at least this long
-	VerifyEvery    int            `json:"verify_every"` // the ranks verify each other at this interval, and at the last step; 0 disables that
+	VerifyEvery    int            `json:"verify_every"` // steps between mutual checks of the ranks, which also check the last step; 0 disables checks
 
 	faults
 }
@@ -41,11 +41,11 @@ func defaultParams() params {
 
 // Limits that keep one gang from using up a node's memory, or running all day.
 const (
-	maxSteps      = 1000
-	maxFrames     = 512
-	maxEdge       = 1920
-	maxStepMillis = 10 * 60 * 1000
-	classParams   = "bad_params"
+	maxSteps       = 1000
+	maxFrames      = 512
+	maxEdgePixels  = 1920
+	maxStepMillis  = 10 * 60 * 1000
+	classBadParams = "bad_params"
 )
 
 // parseParams parses and validates a gang's params. Its errors are non-retryable *runner.Error values.
@@ -64,18 +64,18 @@ func parseParams(raw json.RawMessage) (params, error) {
 			return p, badParams("params: more than one JSON value")
 		}
 	}
-	return p, p.check()
+	return p, p.validate()
 }
 
-func (p params) check() error {
+func (p params) validate() error {
 	for _, limit := range []struct {
 		name           string
 		got, low, high int
 	}{
 		{"steps", p.Steps, 1, maxSteps},
 		{"frames", p.Frames, 1, maxFrames},
-		{"width", p.Width, 64, maxEdge},
-		{"height", p.Height, 64, maxEdge},
+		{"width", p.Width, 64, maxEdgePixels},
+		{"height", p.Height, 64, maxEdgePixels},
 		{"fps", p.FPS, 1, 60},
 		{"clips", p.Clips, 1, bank.MaxClips},
 		{"step_ms", p.StepMillis, 0, maxStepMillis},
@@ -98,12 +98,13 @@ func (p params) check() error {
 	return nil
 }
 
-// fingerprint identifies the trajectory. It hashes everything that the latents depend on, and nothing else.
+// fingerprint identifies a run, so that it resumes only from its own checkpoints. It hashes everything that the
+// latents depend on, and nothing else.
 func (p params) fingerprint(model string) [32]byte {
 	identity := fmt.Sprintf("%q %q %q %d %d %q %x %d %d", model, p.Prompt, p.NegativePrompt, p.Seed, p.Steps, p.Sampler, p.Eta, p.Frames, p.Clips)
 	return sha256.Sum256([]byte(identity))
 }
 
 func badParams(format string, args ...any) error {
-	return &runner.Error{Class: classParams, Message: fmt.Sprintf(format, args...)}
+	return &runner.Error{Class: classBadParams, Message: fmt.Sprintf(format, args...)}
 }

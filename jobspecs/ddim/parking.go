@@ -21,20 +21,21 @@ const (
 // modelOptions describe the simulated weights of a lane that parks models. All models draw from the
 // same bank, so parking never changes a video.
 type modelOptions struct {
-	wake     time.Duration
-	sizes    map[string]int64 // bytes for all ranks of a lane, by model name; "" is the default
-	failLoad string
-	failWake string
+	wakeTime      time.Duration
+	sizes         map[string]int64 // bytes for all ranks of a lane together, by model name; the key "" holds the default
+	failLoadModel string
+	failWakeModel string
 }
 
-func (o *modelOptions) flags(flags *flag.FlagSet) {
+func (o *modelOptions) registerFlags(flags *flag.FlagSet) {
 	o.sizes = map[string]int64{"": defaultModelMiB << 20}
-	flags.DurationVar(&o.wake, "wake", 0, "with parking: simulated `duration` of waking a model")
+	flags.DurationVar(&o.wakeTime, "wake", 0, "with parking: simulated `duration` of waking a model")
 	flags.Func("model-mib", fmt.Sprintf("with parking: host RAM of every model, or of one, as `[NAME=]MIB`; may be repeated (default %d)", defaultModelMiB), o.setSize)
-	flags.StringVar(&o.failLoad, "fail-load", "", "fault injection, with parking: the model with this `NAME` is reported as bad_model")
-	flags.StringVar(&o.failWake, "fail-wake", "", "fault injection: the model with this `NAME` cannot be woken once it was parked or preloaded")
+	flags.StringVar(&o.failLoadModel, "fail-load", "", "fault injection, with parking: the model with this `NAME` is reported as bad_model")
+	flags.StringVar(&o.failWakeModel, "fail-wake", "", "fault injection: the model with this `NAME` cannot be woken once it was parked or preloaded")
 }
 
+// setSize parses one value of the flag -model-mib.
 func (o *modelOptions) setSize(text string) error {
 	name, size, named := strings.Cut(text, "=")
 	if !named {
@@ -59,17 +60,17 @@ func (o *modelOptions) size(name string) int64 {
 // hostModel is one rank's share of a model in host RAM.
 type hostModel struct {
 	*program
-	name   string
-	memory []byte
-	parked bool // it was parked or preloaded
+	name      string
+	memory    []byte
+	wasParked bool // the model was parked or preloaded at some point
 }
 
 // LoadModel implements runner.ParkingProgram.
-func (s served) LoadModel(ctx context.Context, load runner.Load) (runner.LoadedModel, error) {
-	m := &hostModel{program: s.program, name: load.Model.Name, parked: load.Background}
+func (s keeperProgram) LoadModel(ctx context.Context, load runner.Load) (runner.LoadedModel, error) {
+	m := &hostModel{program: s.program, name: load.Model.Name, wasParked: load.Background}
 	size := s.models.size(m.name)
 	switch {
-	case m.name != "" && m.name == s.models.failLoad:
+	case m.name != "" && m.name == s.models.failLoadModel:
 		return nil, &runner.Error{Class: runner.ClassBadModel, Message: fmt.Sprintf("model %q is invalid (injected by -fail-load)", m.name)}
 	case load.MaxBytes == 0:
 		size = 0
@@ -80,7 +81,7 @@ func (s served) LoadModel(ctx context.Context, load runner.Load) (runner.LoadedM
 	if err != nil {
 		return nil, err
 	}
-	m.memory, err = residentMemory(int(size) / localWorldSize())
+	m.memory, err = allocateResident(int(size) / localWorldSize())
 	if err != nil {
 		return nil, fmt.Errorf("allocate model %q: %w", m.name, err)
 	}
@@ -88,8 +89,9 @@ func (s served) LoadModel(ctx context.Context, load runner.Load) (runner.LoadedM
 	return m, nil
 }
 
-// residentMemory maps memory outside Go's heap, so that an eviction frees it immediately.
-func residentMemory(bytes int) ([]byte, error) {
+// allocateResident maps memory and touches every page. The memory is outside Go's heap, so that evicting a model
+// frees it immediately.
+func allocateResident(bytes int) ([]byte, error) {
 	if bytes == 0 {
 		return nil, nil
 	}
@@ -100,6 +102,7 @@ func residentMemory(bytes int) ([]byte, error) {
 	return memory, err
 }
 
+// localWorldSize returns the number of ranks on this node, which divide a model's memory among them.
 func localWorldSize() int {
 	n, _ := strconv.Atoi(os.Getenv("LOCAL_WORLD_SIZE"))
 	return max(1, n)
@@ -108,10 +111,10 @@ func localWorldSize() int {
 func (m *hostModel) Bytes() int64 { return int64(len(m.memory)) }
 
 func (m *hostModel) Wake(ctx context.Context) (string, error) {
-	if m.parked && m.name == m.models.failWake {
+	if m.wasParked && m.name == m.models.failWakeModel {
 		return "", fmt.Errorf("model %q cannot be woken (injected by -fail-wake)", m.name)
 	}
-	if err := simulate(ctx, m.models.wake); err != nil {
+	if err := simulateWork(ctx, m.models.wakeTime); err != nil {
 		return "", err
 	}
 	m.log.Printf("model %q woken", m.name)
@@ -119,7 +122,7 @@ func (m *hostModel) Wake(ctx context.Context) (string, error) {
 }
 
 func (m *hostModel) Park() error {
-	m.parked = true
+	m.wasParked = true
 	m.log.Printf("model %q parked", m.name)
 	return nil
 }

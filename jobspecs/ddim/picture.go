@@ -49,29 +49,29 @@ func (r *run) loadImage(ctx context.Context) error {
 	}
 	pixels, err := r.group.SumInOrder(ctx, [][]float64{pixels}) // the other ranks contribute zeros
 	for _, v := range pixels {
-		r.picture = append(r.picture, float32(v))
+		r.imageFrame = append(r.imageFrame, float32(v))
 	}
 	return err
 }
 
-// blendImage blends the input image into one frame of a clip. The first frame is the image, which fades out over a
-// second, or over the first half of a short video. All candidate clips thus start with the image, and the sampler
-// needs no knowledge of it.
+// blendImage blends the input image into one frame of a clip. The first frame is the image itself. The image then
+// fades out over one second, or over the first half of a short video. All candidate clips thus start with the image,
+// and the sampler does not need to know about it.
 func (r *run) blendImage(clip []float32, frame int) {
 	remaining := 1 - float64(frame)/float64(max(1, min(r.FPS, r.Frames/2)))
-	if r.picture == nil || remaining <= 0 {
+	if r.imageFrame == nil || remaining <= 0 {
 		return
 	}
 	weight := remaining * remaining * (3 - 2*remaining)
 	for i, v := range clip {
-		clip[i] = float32(float64(weight*float64(r.picture[i])) + float64((1-weight)*float64(v)))
+		clip[i] = float32(float64(weight*float64(r.imageFrame[i])) + float64((1-weight)*float64(v)))
 	}
 }
 
-// model identifies what the clips are drawn from: the bank, and any input image.
-func (r *run) model() string {
-	if r.picture == nil {
+// modelIdentity identifies the data that the clips are drawn from: the bank, and the input image if there is one.
+func (r *run) modelIdentity() string {
+	if r.imageFrame == nil {
 		return modelDigest
 	}
-	return fmt.Sprintf("%s, from %x in %d frames", modelDigest, sha256.Sum256(sampler.AppendFrame(nil, r.picture)), r.FPS)
+	return fmt.Sprintf("%s, from %x in %d frames", modelDigest, sha256.Sum256(sampler.AppendFrame(nil, r.imageFrame)), r.FPS)
 }

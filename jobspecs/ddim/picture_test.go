@@ -38,39 +38,39 @@ func withImage(path string) func(*runner.Order) {
 
 // The video starts with the input image, and has the same bytes at every world size and after a resume.
 func TestInputImage_IsTheFirstFrame(t *testing.T) {
-	given := withImage(greenPicture(t))
+	setImage := withImage(greenPicture(t))
 	params := shortParams(`,"verify_every":3`)
-	first := runGang(t, t.Context(), 3, params, given, 4)
-	want := first.video(t)
+	first := runGang(t, t.Context(), 3, params, setImage, 4)
+	want := first.requireVideo(t)
 	pictures, err := gif.DecodeAll(strings.NewReader(want))
 	if err != nil {
 		t.Fatal(err)
 	}
-	shown := func(frame int) color.NRGBA {
+	colorOfFrame := func(frame int) color.NRGBA {
 		return color.NRGBAModel.Convert(pictures.Image[frame].At(80, 10)).(color.NRGBA)
 	}
-	if c := shown(0); c.R > 60 || c.G < 160 || c.B > 80 {
-		t.Errorf("the first frame is %v, and the picture is green", c)
+	if c := colorOfFrame(0); c.R > 60 || c.G < 160 || c.B > 80 {
+		t.Errorf("the first frame has the color %v, want the input image's green", c)
 	}
-	if c := shown(4); c.B < c.G {
-		t.Errorf("the last frame is %v, and the sky is blue", c)
+	if c := colorOfFrame(4); c.B < c.G {
+		t.Errorf("the last frame has the color %v, want the sky's blue", c)
 	}
-	if runGang(t, t.Context(), 1, params, given, 0).video(t) != want {
-		t.Error("another video on one rank")
+	if runGang(t, t.Context(), 1, params, setImage, 0).requireVideo(t) != want {
+		t.Error("the video on one rank differs from that on three ranks")
 	}
 	resume := &runner.Resume{Step: 4}
-	for rank, p := range first.progress {
-		c := p.shards[0]
+	for rank, progress := range first.progress {
+		c := progress.shards[0]
 		resume.Shards = append(resume.Shards, runner.Shard{Rank: rank, Path: c.Path, SHA256: c.SHA256, Bytes: c.Bytes})
 	}
-	resumed := runGang(t, t.Context(), 2, params, func(o *runner.Order) { given(o); o.Resume = resume }, 0)
-	if resumed.video(t) != want {
-		t.Error("another video when it was resumed")
+	resumed := runGang(t, t.Context(), 2, params, func(o *runner.Order) { setImage(o); o.Resume = resume }, 0)
+	if resumed.requireVideo(t) != want {
+		t.Error("the resumed run's video differs from the uninterrupted run's")
 	}
-	var e *runner.Error
+	var runErr *runner.Error
 	without := runGang(t, t.Context(), 1, params, func(o *runner.Order) { o.Resume = resume }, 0)
-	if !errors.As(without.errs[0], &e) || e.Class != runner.ClassBadCheckpoint {
-		t.Errorf("resumed without the picture: %v", without.errs[0])
+	if !errors.As(without.errs[0], &runErr) || runErr.Class != runner.ClassBadCheckpoint {
+		t.Errorf("resuming without the input image returned %v, want bad_checkpoint", without.errs[0])
 	}
 }
 
@@ -84,9 +84,9 @@ func TestInputImage_RejectsInvalidInputs(t *testing.T) {
 		`"sound"`:                {"sound": path},
 	} {
 		o := runGang(t, t.Context(), 2, shortParams(""), func(o *runner.Order) { o.Inputs = inputs }, 0)
-		var e *runner.Error
-		if !errors.As(o.errs[0], &e) || e.Class != classParams || e.Retryable || !strings.Contains(e.Message, wantMessage) {
-			t.Errorf("%v, want an error with %q", o.errs[0], wantMessage)
+		var runErr *runner.Error
+		if !errors.As(o.errs[0], &runErr) || runErr.Class != classBadParams || runErr.Retryable || !strings.Contains(runErr.Message, wantMessage) {
+			t.Errorf("got %v, want an error with %q", o.errs[0], wantMessage)
 		}
 	}
 }

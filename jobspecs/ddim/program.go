@@ -19,30 +19,31 @@ import (
 // modelDigest identifies the bank and the CPU architecture, because frames are bit-identical only within one architecture.
 const modelDigest = bank.Digest + "/" + runtime.GOARCH
 
+// classWrite is the error class of a failure to write the video's files.
 const classWrite = "write_failed"
 
 // program is the reference runner.
 type program struct {
-	load        time.Duration // the simulated time to load weights
+	loadTime    time.Duration // the simulated time to load weights
 	models      modelOptions
 	joinTimeout time.Duration
 	peerTimeout time.Duration
-	gpu         string // UUID of its assigned GPU, if any
+	gpuUUID     string // the UUID of this process's GPU, if it has one
 	log         *log.Logger
 
-	leaked [][]byte // see params.leak
+	leaked [][]byte // keeps alive the memory that params.leak allocates
 }
 
 // Load simulates loading weights, by sleeping for the -load duration.
 func (p *program) Load(ctx context.Context) (string, error) {
-	if err := simulate(ctx, p.load); err != nil {
+	if err := simulateWork(ctx, p.loadTime); err != nil {
 		return "", err
 	}
 	return modelDigest, nil
 }
 
-// simulate waits for the duration of some work, unless ctx ends first.
-func simulate(ctx context.Context, work time.Duration) error {
+// simulateWork sleeps for the duration of the simulated work, unless ctx ends first.
+func simulateWork(ctx context.Context, work time.Duration) error {
 	if work <= 0 {
 		return nil
 	}
@@ -82,21 +83,22 @@ type run struct {
 	progress runner.Progress
 
 	group   *allreduce.Group
-	reducer *reducer // the group, for the sampler
+	reducer *reducer // wraps group for the sampler
 
-	picture  []float32        // the input image as a frame, or nil
-	prior    []bank.Weighted  // the clips that the prompt allows
-	neighbor *sampler.Sampler // the sampler of the previous rank, whose steps this rank verifies; nil if it verifies none
-	goodStep int              // the last verified step
-	badSince int              // the first step with non-finite values, or 0
+	imageFrame         []float32        // the input image as a frame, or nil
+	prior              []bank.Weighted  // the candidate clips for the prompt, with their weights
+	neighborSampler    *sampler.Sampler // the sampler of the previous rank, whose steps this rank verifies; nil if it verifies none
+	lastGoodStep       int              // the last step that passed verification
+	firstNonFiniteStep int              // the first step with non-finite values, or 0
 }
 
-// share returns the first frame and the number of frames that a rank owns.
-func (r *run) share(rank int) (first, frames int) {
+// frameRange returns the first frame and the number of frames that a rank owns.
+func (r *run) frameRange(rank int) (first, frames int) {
 	first = rank * r.Frames / r.order.World
 	return first, (rank+1)*r.Frames/r.order.World - first
 }
 
+// execute runs all stages of the order, from joining the other ranks to writing the video.
 func (r *run) execute(ctx context.Context) (result runner.Result, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -119,7 +121,7 @@ func (r *run) execute(ctx context.Context) (result runner.Result, err error) {
 	}
 	r.progress.Stage(runner.StageEncodeText)
 	r.sendNotices()
-	s, err := r.condition(ctx)
+	s, err := r.prepareSampler(ctx)
 	if err != nil {
 		return runner.Result{}, err
 	}
@@ -133,6 +135,7 @@ func (r *run) execute(ctx context.Context) (result runner.Result, err error) {
 	return r.finish(ctx, state)
 }
 
+// join connects this rank to the other ranks of the attempt.
 func (r *run) join(ctx context.Context) (err error) {
 	r.group, err = allreduce.Join(ctx, allreduce.Config{
 		Addr:        net.JoinHostPort(r.order.Env["MASTER_ADDR"], r.order.Env["MASTER_PORT"]),
@@ -148,35 +151,35 @@ func (r *run) join(ctx context.Context) (err error) {
 	return err
 }
 
-// condition derives a prior from the prompt and any input image. It renders this rank's frames of the selected clips,
-// and returns their sampler.
-func (r *run) condition(ctx context.Context) (*sampler.Sampler, error) {
+// prepareSampler selects and weights the candidate clips from the prompt and any input image. It renders this rank's
+// frames of those clips, and returns a sampler for them.
+func (r *run) prepareSampler(ctx context.Context) (*sampler.Sampler, error) {
 	if err := r.loadImage(ctx); err != nil {
 		return nil, err
 	}
 	query := bank.Parse(r.Prompt, r.NegativePrompt)
-	query.ImageColors = bank.ColorsOf(r.picture)
+	query.ImageColors = bank.ColorsOf(r.imageFrame)
 	if len(query.Unknown) > 0 && r.order.Rank == 0 {
-		// Only the count: node logs outlive a deleted video.
+		// Log only the count, because a node's logs outlive a deleted video, and must not reveal its prompt.
 		r.log.Printf("gang %s: unknown prompt words ignored: %d", r.order.Gang, len(query.Unknown))
 	}
 	r.prior = query.Select(r.Seed, r.Clips)
 	if r.VerifyEvery > 0 && r.order.World > 1 {
-		first, frames := r.share(r.behind(1))
+		first, frames := r.frameRange(r.rankBefore(1))
 		neighbor, err := r.samplerFor(ctx, first, frames)
 		if err != nil {
 			return nil, err
 		}
-		r.neighbor = neighbor
+		r.neighborSampler = neighbor
 	}
-	first, frames := r.share(r.order.Rank)
+	first, frames := r.frameRange(r.order.Rank)
 	return r.samplerFor(ctx, first, frames)
 }
 
 // samplerFor returns a sampler for a range of frames.
 func (r *run) samplerFor(ctx context.Context, first, frames int) (*sampler.Sampler, error) {
 	s := &sampler.Sampler{
-		Run:     r.params.fingerprint(r.model()),
+		Run:     r.params.fingerprint(r.modelIdentity()),
 		Solver:  r.Sampler,
 		Eta:     r.Eta,
 		Seed:    r.Seed,

@@ -21,16 +21,18 @@ func quietProgram() *program {
 	return &program{joinTimeout: 20 * time.Second, peerTimeout: 20 * time.Second, log: log.New(io.Discard, "", 0)}
 }
 
-// shortParams returns the params of a clip that renders quickly, with more appended.
-func shortParams(more string) json.RawMessage {
-	return json.RawMessage(`{"prompt":"a red ball bounces over a blue sea","seed":7,"steps":6,"frames":5,"width":160,"height":90,"clips":4` + more + `}`)
+// shortParams returns the params of a clip that renders quickly. extraFields is JSON text that starts with a comma,
+// and adds or overrides fields.
+func shortParams(extraFields string) json.RawMessage {
+	return json.RawMessage(`{"prompt":"a red ball bounces over a blue sea","seed":7,"steps":6,"frames":5,"width":160,"height":90,"clips":4` + extraFields + `}`)
 }
 
-// recorder records a rank's progress, and saves a checkpoint after step checkpointAt, unless that is 0.
+// recorder implements runner.Progress, and records what a rank reports. It saves a checkpoint after step
+// checkpointAt, unless that is 0.
 type recorder struct {
 	order        runner.Order
 	checkpointAt int
-	hold         bool // block at checkpointAt until the run ends
+	hold         bool // at checkpointAt, block until the run ends instead of saving
 
 	mu       sync.Mutex
 	stages   []string
@@ -74,14 +76,16 @@ type outcome struct {
 	progress []*recorder
 }
 
-func runGang(t *testing.T, ctx context.Context, world int, params json.RawMessage, change func(*runner.Order), checkpointAt int) outcome {
+// runGang runs all ranks of a gang in this process, and waits for them. change, if not nil, edits each rank's order.
+// The ranks save a checkpoint after step checkpointAt, unless that is 0.
+func runGang(t *testing.T, ctx context.Context, worldSize int, params json.RawMessage, change func(*runner.Order), checkpointAt int) outcome {
 	t.Helper()
 	t.Setenv("PATH", "") // without ffmpeg, the runner writes a GIF, which is quick
-	orders, err := ordersFor(runner.Attempt{Gang: "sea", Number: 1}, world, params, t.TempDir())
+	orders, err := ordersFor(runner.Attempt{Gang: "sea", Number: 1}, worldSize, params, t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := outcome{results: make([]runner.Result, world), errs: make([]error, world), progress: make([]*recorder, world)}
+	o := outcome{results: make([]runner.Result, worldSize), errs: make([]error, worldSize), progress: make([]*recorder, worldSize)}
 	var wg sync.WaitGroup
 	for rank := range orders {
 		if change != nil {
@@ -89,21 +93,22 @@ func runGang(t *testing.T, ctx context.Context, world int, params json.RawMessag
 		}
 		o.progress[rank] = &recorder{order: orders[rank], checkpointAt: checkpointAt}
 		p := quietProgram()
-		p.gpu = fmt.Sprint("GPU-", rank)
+		p.gpuUUID = fmt.Sprint("GPU-", rank)
 		wg.Go(func() { o.results[rank], o.errs[rank] = p.Run(ctx, orders[rank], o.progress[rank]) })
 	}
 	wg.Wait()
 	return o
 }
 
-func (o outcome) video(t *testing.T) string {
+// requireVideo requires that all ranks succeeded, and returns the content of rank 0's video.
+func (o outcome) requireVideo(t *testing.T) string {
 	t.Helper()
 	for rank, err := range o.errs {
 		if err != nil {
 			t.Fatalf("rank %d: %v", rank, err)
 		}
 		if rank > 0 && o.results[rank] != (runner.Result{}) {
-			t.Errorf("rank %d claims an artifact: %+v", rank, o.results[rank])
+			t.Errorf("rank %d returned the result %+v, but only rank 0 should have one", rank, o.results[rank])
 		}
 	}
 	data, err := os.ReadFile(o.results[0].Path)
@@ -113,72 +118,72 @@ func (o outcome) video(t *testing.T) string {
 	return string(data)
 }
 
-func TestTheVideoIsTheSameAtEveryWorldSize(t *testing.T) {
+func TestRun_GivesTheSameVideoAtEveryWorldSize(t *testing.T) {
 	for _, solver := range []string{"dpmpp_2m", "dpmpp_2m_sde"} {
 		var want string
-		for _, world := range []int{1, 3} {
-			o := runGang(t, t.Context(), world, shortParams(`,"sampler":"`+solver+`"`), nil, 0)
-			got := o.video(t)
+		for _, worldSize := range []int{1, 3} {
+			o := runGang(t, t.Context(), worldSize, shortParams(`,"sampler":"`+solver+`"`), nil, 0)
+			got := o.requireVideo(t)
 			if want == "" {
 				want = got
 			}
 			if got != want {
-				t.Errorf("%s: another video at world size %d", solver, world)
+				t.Errorf("%s: the video at world size %d differs from that at world size 1", solver, worldSize)
 			}
-			for rank, p := range o.progress {
-				if len(p.steps) != 6 || p.steps[5].I != 6 || p.steps[5].N != 6 || !p.steps[5].Finite {
-					t.Errorf("rank %d of %d: steps %+v", rank, world, p.steps)
+			for rank, progress := range o.progress {
+				if len(progress.steps) != 6 || progress.steps[5].I != 6 || progress.steps[5].N != 6 || !progress.steps[5].Finite {
+					t.Errorf("rank %d of %d reported the steps %+v, want 6 steps that end with finite values", rank, worldSize, progress.steps)
 				}
-				for i := range p.steps {
-					if p.steps[i].CRC != o.progress[0].steps[i].CRC {
-						t.Errorf("rank %d of %d: step %d has another CRC than rank 0's", rank, world, i+1)
+				for i := range progress.steps {
+					if progress.steps[i].CRC != o.progress[0].steps[i].CRC {
+						t.Errorf("rank %d of %d: the CRC of step %d differs from rank 0's", rank, worldSize, i+1)
 					}
 				}
 			}
 			if got := strings.Join(o.progress[0].stages, " "); got != "load encode_text denoise decode write" {
-				t.Errorf("rank 0's stages are %q", got)
+				t.Errorf("rank 0 reported the stages %q, want all five in order", got)
 			}
 		}
 	}
 }
 
 // A checkpoint from step 3 on four ranks resumes on a different number of ranks, and gives the same video.
-func TestResumeOnAnotherWorldSize(t *testing.T) {
+func TestResume_WorksAtAnotherWorldSizeAndRejectsBadCheckpoints(t *testing.T) {
 	params := shortParams(`,"sampler":"dpmpp_2m_sde"`)
 	first := runGang(t, t.Context(), 4, params, nil, 3)
-	want := first.video(t)
+	want := first.requireVideo(t)
 	resume := &runner.Resume{Step: 3}
-	for rank, p := range first.progress {
-		if len(p.shards) != 1 {
-			t.Fatalf("rank %d wrote %d shards", rank, len(p.shards))
+	for rank, progress := range first.progress {
+		if len(progress.shards) != 1 {
+			t.Fatalf("rank %d wrote %d shards, want 1", rank, len(progress.shards))
 		}
-		c := p.shards[0]
-		resume.Shards = append(resume.Shards, runner.Shard{Rank: rank, Path: c.Path, SHA256: c.SHA256, Bytes: c.Bytes})
+		checkpoint := progress.shards[0]
+		resume.Shards = append(resume.Shards, runner.Shard{Rank: rank, Path: checkpoint.Path, SHA256: checkpoint.SHA256, Bytes: checkpoint.Bytes})
 	}
-	for _, world := range []int{1, 3} {
-		second := runGang(t, t.Context(), world, params, func(o *runner.Order) {
+	for _, worldSize := range []int{1, 3} {
+		second := runGang(t, t.Context(), worldSize, params, func(o *runner.Order) {
 			o.Number = 2
 			o.Resume = resume
 		}, 0)
-		if second.video(t) != want {
-			t.Errorf("another video when resumed on %d ranks", world)
+		if second.requireVideo(t) != want {
+			t.Errorf("the video differs after resuming on %d ranks", worldSize)
 		}
 		if steps := second.progress[0].steps; len(steps) != 3 || steps[0].I != 4 {
-			t.Errorf("resumed on %d ranks: steps %+v", world, steps)
+			t.Errorf("the run that resumed on %d ranks reported the steps %+v, want steps 4 to 6", worldSize, steps)
 		}
 	}
 
-	refused := func(why string, params json.RawMessage, resume *runner.Resume) {
+	checkRejected := func(caseName string, params json.RawMessage, resume *runner.Resume) {
 		t.Helper()
 		o := runGang(t, t.Context(), 1, params, func(o *runner.Order) { o.Resume = resume }, 0)
-		var e *runner.Error
-		if !errors.As(o.errs[0], &e) || e.Class != runner.ClassBadCheckpoint || e.Retryable {
-			t.Errorf("%s: %v", why, o.errs[0])
+		var runErr *runner.Error
+		if !errors.As(o.errs[0], &runErr) || runErr.Class != runner.ClassBadCheckpoint || runErr.Retryable {
+			t.Errorf("%s: got %v, want a non-retryable bad_checkpoint", caseName, o.errs[0])
 		}
 	}
-	refused("a state of another seed", json.RawMessage(strings.Replace(string(params), `"seed":7`, `"seed":8`, 1)), resume)
-	refused("a shard is missing", params, &runner.Resume{Step: 3, Shards: resume.Shards[1:]})
-	refused("of another step", params, &runner.Resume{Step: 4, Shards: resume.Shards})
+	checkRejected("a checkpoint from a different seed", json.RawMessage(strings.Replace(string(params), `"seed":7`, `"seed":8`, 1)), resume)
+	checkRejected("a checkpoint with a missing shard", params, &runner.Resume{Step: 3, Shards: resume.Shards[1:]})
+	checkRejected("shards from a different step", params, &runner.Resume{Step: 4, Shards: resume.Shards})
 	data, err := os.ReadFile(resume.Shards[0].Path)
 	if err != nil {
 		t.Fatal(err)
@@ -187,27 +192,28 @@ func TestResumeOnAnotherWorldSize(t *testing.T) {
 	if err := os.WriteFile(resume.Shards[0].Path, data, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	refused("a bit flipped on disk", params, resume)
+	checkRejected("a shard with a flipped bit", params, resume)
 }
 
 // One rank fails with its own error. The others report a lost peer, which is retryable.
-func TestAFailingRankBreaksTheGang(t *testing.T) {
+func TestRun_OneFailingRankFailsAllRanks(t *testing.T) {
 	o := runGang(t, t.Context(), 3, shortParams(`,"fail":{"rank":2,"step":2,"class":"out_of_memory","retryable":false,"message":"no room"}`), nil, 0)
-	var e *runner.Error
-	if !errors.As(o.errs[2], &e) || *e != (runner.Error{Class: "out_of_memory", Message: "no room"}) {
-		t.Errorf("rank 2: %v", o.errs[2])
+	var runErr *runner.Error
+	if !errors.As(o.errs[2], &runErr) || *runErr != (runner.Error{Class: "out_of_memory", Message: "no room"}) {
+		t.Errorf("rank 2 returned %v, want the injected error", o.errs[2])
 	}
 	for rank := range 2 {
-		if !errors.As(o.errs[rank], &e) || e.Class != runner.ClassPeerLost || !e.Retryable {
-			t.Errorf("rank %d: %v", rank, o.errs[rank])
+		if !errors.As(o.errs[rank], &runErr) || runErr.Class != runner.ClassPeerLost || !runErr.Retryable {
+			t.Errorf("rank %d returned %v, want a retryable peer_lost", rank, o.errs[rank])
 		}
 	}
 	again := runGang(t, t.Context(), 2, shortParams(`,"fail":{"rank":1,"step":2,"attempt":1}`), func(o *runner.Order) { o.Number = 2 }, 0)
-	again.video(t) // the fault was for attempt 1
+	again.requireVideo(t) // attempt 2 succeeds, because the fault applies only to attempt 1
 }
 
-// A rank that is holding at a checkpoint notices a lost peer, and does not wait for its keeper.
-func TestALostPeerEndsAHold(t *testing.T) {
+// A keeper can make a rank pause after a checkpoint. A paused rank must still notice a lost peer, without waiting for
+// its keeper.
+func TestRun_PausedRankNoticesALostPeer(t *testing.T) {
 	orders, err := ordersFor(runner.Attempt{Gang: "sea", Number: 1}, 2, shortParams(`,"fail":{"rank":1,"step":2}`), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -216,13 +222,13 @@ func TestALostPeerEndsAHold(t *testing.T) {
 	defer cancel()
 	go quietProgram().Run(ctx, orders[1], &recorder{})
 	_, err = quietProgram().Run(ctx, orders[0], &recorder{checkpointAt: 2, hold: true})
-	var e *runner.Error
-	if !errors.As(err, &e) || e.Class != runner.ClassPeerLost {
-		t.Errorf("the rank that held says %v", err)
+	var runErr *runner.Error
+	if !errors.As(err, &runErr) || runErr.Class != runner.ClassPeerLost {
+		t.Errorf("the paused rank returned %v, want peer_lost", err)
 	}
 }
 
-func TestBadParamsAreRefused(t *testing.T) {
+func TestParams_RejectsInvalidValues(t *testing.T) {
 	for params, wantMessage := range map[string]string{
 		`{"prompt":1}`:              "prompt is a number, want a value of type string",
 		`{"promt":"x"}`:             `unknown field "promt"`,
@@ -237,18 +243,18 @@ func TestBadParamsAreRefused(t *testing.T) {
 		`{"fail":{"nowhere":true}}`: "nowhere",
 	} {
 		_, err := parseParams(json.RawMessage(params))
-		var e *runner.Error
-		if !errors.As(err, &e) || e.Class != classParams || e.Retryable || !strings.Contains(e.Message, wantMessage) {
+		var runErr *runner.Error
+		if !errors.As(err, &runErr) || runErr.Class != classBadParams || runErr.Retryable || !strings.Contains(runErr.Message, wantMessage) {
 			t.Errorf("%s: %v, want an error with %q", params, err, wantMessage)
 		}
 	}
 	o := runGang(t, t.Context(), 6, shortParams(""), nil, 0)
 	if err := o.errs[0]; err == nil || !strings.Contains(err.Error(), "5 frames cannot be spread over 6 ranks") {
-		t.Errorf("more ranks than frames: %v", err)
+		t.Errorf("with more ranks than frames: got %v, want an error that says so", err)
 	}
 }
 
-func TestUsage(t *testing.T) {
+func TestRunMain_ExitCodes(t *testing.T) {
 	t.Setenv(runner.EnvSocket, "")
 	for _, c := range []struct {
 		args []string
@@ -261,14 +267,14 @@ func TestUsage(t *testing.T) {
 		{[]string{"-params", "{"}, 2},
 		{[]string{"-params", `{"steps":0}`}, 1},
 	} {
-		if got := start(t.Context(), c.args); got != c.want {
+		if got := runMain(t.Context(), c.args); got != c.want {
 			t.Errorf("%q: exit code %d, want %d", c.args, got, c.want)
 		}
 	}
 	dir := t.TempDir()
 	args := []string{"-params", string(shortParams("")), "-seed", fmt.Sprint(3), "-world", "2", "-out", dir}
-	if got := start(t.Context(), args); got != 0 {
-		t.Errorf("by hand: exit code %d", got)
+	if got := runMain(t.Context(), args); got != 0 {
+		t.Errorf("a standalone run exited with code %d, want 0", got)
 	}
 	if _, err := os.Stat(filepath.Join(dir, "thumbnail.png")); err != nil {
 		t.Error(err)

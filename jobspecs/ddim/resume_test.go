@@ -14,17 +14,17 @@ import (
 // savingRecorder records a rank's state after every step, and also writes a shard unless the run was resumed.
 type savingRecorder struct {
 	recorder
-	shards map[int]runner.Shard // by step
-	states [tinySteps][]byte    // after each step that it ran
+	shards map[int]runner.Shard // the shard of each step
+	states [tinySteps][]byte    // the encoded state after each step that the rank ran
 }
 
-func (k *savingRecorder) Save(_ context.Context, step int, snapshot func() []byte) error {
-	k.states[step-1] = snapshot()
-	if k.order.Resume != nil {
+func (r *savingRecorder) Save(_ context.Context, step int, snapshot func() []byte) error {
+	r.states[step-1] = snapshot()
+	if r.order.Resume != nil {
 		return nil
 	}
-	c, err := k.order.WriteShard(step, snapshot())
-	k.shards[step] = runner.Shard{Rank: k.order.Rank, Path: c.Path, SHA256: c.SHA256, Bytes: c.Bytes}
+	c, err := r.order.WriteShard(step, snapshot())
+	r.shards[step] = runner.Shard{Rank: r.order.Rank, Path: c.Path, SHA256: c.SHA256, Bytes: c.Bytes}
 	return err
 }
 
@@ -36,9 +36,9 @@ const (
 	tinyClips  = 3
 )
 
-// tinySampler stands in for run.condition.
+// tinySampler replaces run.prepareSampler for the tiny fixture.
 func tinySampler(r *run) *sampler.Sampler {
-	first, frames := r.share(r.order.Rank)
+	first, frames := r.frameRange(r.order.Rank)
 	s := &sampler.Sampler{Run: r.fingerprint("tiny"), Solver: r.Sampler, Eta: r.Eta, Seed: r.Seed,
 		Sigmas: sampler.Schedule(r.Steps), First: first, Reducer: r.reducer, LogPrior: make([]float64, tinyClips)}
 	for f := first; f < first+frames; f++ {
@@ -53,23 +53,23 @@ func tinySampler(r *run) *sampler.Sampler {
 	return s
 }
 
-// tinyGang runs all ranks, and returns the latents of all frames and the shards after each step. The final latents alone would
-// prove little, because the sampler converges on the same clip from most states.
-func tinyGang(t *testing.T, world int, solver string, dir string, resume *runner.Resume) ([][][]float32, map[int]*runner.Resume) {
+// runTinyGang runs all ranks. For each step, it returns the latents of all frames and the checkpoint. Comparing only
+// the final latents would prove little, because the sampler converges on the same clip from most states.
+func runTinyGang(t *testing.T, worldSize int, solver string, dir string, resume *runner.Resume) ([][][]float32, map[int]*runner.Resume) {
 	t.Helper()
 	params := fmt.Appendf(nil, `{"seed":5,"steps":%d,"frames":%d,"sampler":%q}`, tinySteps, tinyFrames, solver)
-	orders, err := ordersFor(runner.Attempt{Gang: "tiny", Number: 1 + world}, world, params, dir)
+	orders, err := ordersFor(runner.Attempt{Gang: "tiny", Number: 1 + worldSize}, worldSize, params, dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	progress := make([]*savingRecorder, world)
+	progress := make([]*savingRecorder, worldSize)
 	var wg sync.WaitGroup
 	for rank, order := range orders {
 		order.Resume = resume
 		progress[rank] = &savingRecorder{recorder: recorder{order: order}, shards: map[int]runner.Shard{}}
 		wg.Go(func() {
-			if err := tinyRank(t.Context(), order, progress[rank]); err != nil {
-				t.Errorf("rank %d of %d: %v", rank, world, err)
+			if err := runTinyRank(t.Context(), order, progress[rank]); err != nil {
+				t.Errorf("rank %d of %d: %v", rank, worldSize, err)
 			}
 		})
 	}
@@ -100,8 +100,8 @@ func tinyGang(t *testing.T, world int, solver string, dir string, resume *runner
 	return latents, saved
 }
 
-// tinyRank is run.execute without rendering or encoding.
-func tinyRank(ctx context.Context, order runner.Order, progress runner.Progress) error {
+// runTinyRank is like run.execute, without rendering or encoding.
+func runTinyRank(ctx context.Context, order runner.Order, progress runner.Progress) error {
 	params, err := parseParams(order.Params)
 	if err != nil {
 		return err
@@ -123,25 +123,25 @@ func tinyRank(ctx context.Context, order runner.Order, progress runner.Progress)
 }
 
 // With either solver, a checkpoint from any step and world size resumes at any other world size with bit-identical results.
-func TestResumeAtEveryStepAndWorldSize(t *testing.T) {
-	worlds := []int{1, 2, 3, 4, 8, 16}
+func TestResume_IsExactAtEveryStepAndWorldSize(t *testing.T) {
+	worldSizes := []int{1, 2, 3, 4, 8, 16}
 	for _, solver := range []string{"dpmpp_2m", "dpmpp_2m_sde"} {
 		var want [][][]float32
-		for _, from := range worlds {
-			got, saved := tinyGang(t, from, solver, t.TempDir(), nil)
+		for _, from := range worldSizes {
+			got, saved := runTinyGang(t, from, solver, t.TempDir(), nil)
 			if want == nil {
 				want = got
 			}
 			if !reflect.DeepEqual(got, want) {
-				t.Errorf("%s: other bits on %d ranks", solver, from)
+				t.Errorf("%s: the latents on %d ranks differ from those on one rank", solver, from)
 			}
 			if len(saved) != tinySteps {
 				t.Fatalf("%s: %d ranks saved %d steps, want %d", solver, from, len(saved), tinySteps)
 			}
 			for step, resume := range saved {
-				for _, to := range worlds {
-					if got, _ := tinyGang(t, to, solver, t.TempDir(), resume); !reflect.DeepEqual(got[step:], want[step:]) {
-						t.Errorf("%s: other bits when saved after step %d on %d ranks and resumed on %d", solver, step, from, to)
+				for _, to := range worldSizes {
+					if got, _ := runTinyGang(t, to, solver, t.TempDir(), resume); !reflect.DeepEqual(got[step:], want[step:]) {
+						t.Errorf("%s: the latents differ when saved after step %d on %d ranks and resumed on %d", solver, step, from, to)
 					}
 				}
 			}

@@ -7,11 +7,11 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
-// served is the program as it runs under a keeper, where it also logs its progress.
-type served struct{ *program }
+// keeperProgram is the program as it runs under a keeper, where it also logs its progress.
+type keeperProgram struct{ *program }
 
 // Run implements runner.Program.
-func (s served) Run(ctx context.Context, order runner.Order, progress runner.Progress) (runner.Result, error) {
+func (s keeperProgram) Run(ctx context.Context, order runner.Order, progress runner.Progress) (runner.Result, error) {
 	return s.program.Run(ctx, order, loggedProgress{progress, s.log, order.Attempt})
 }
 

@@ -14,23 +14,25 @@ import (
 
 // lane is the keeper's end of the connection to one rank.
 type lane struct {
-	t    *testing.T
-	conn *runner.Conn
-	code chan int // exit code
+	t        *testing.T
+	conn     *runner.Conn
+	exitCode chan int // receives the runner's exit code
 }
 
+// openLane is like connectLane, and also waits until the runner is ready.
 func openLane(t *testing.T, serve func() int) *lane {
 	t.Helper()
 	l := connectLane(t, serve)
-	if m := l.next(); m != (runner.Ready{ModelDigest: modelDigest}) {
-		t.Fatalf("got %+v", m)
+	if m := l.receive(); m != (runner.Ready{ModelDigest: modelDigest}) {
+		t.Fatalf("got %+v, want Ready", m)
 	}
 	return l
 }
 
+// connectLane calls serve in a goroutine to start a runner, and accepts its connection.
 func connectLane(t *testing.T, serve func() int) *lane {
 	t.Helper()
-	t.Setenv("PATH", "") // no ffmpeg: a GIF is written sooner
+	t.Setenv("PATH", "") // without ffmpeg, the runner writes a GIF, which is quick
 	path := filepath.Join(t.TempDir(), "rank.sock")
 	listener, err := runner.Listen(path)
 	if err != nil {
@@ -38,20 +40,20 @@ func connectLane(t *testing.T, serve func() int) *lane {
 	}
 	defer listener.Close()
 	t.Setenv(runner.EnvSocket, path)
-	l := &lane{t: t, code: make(chan int, 1)}
-	go func() { l.code <- serve() }()
+	l := &lane{t: t, exitCode: make(chan int, 1)}
+	go func() { l.exitCode <- serve() }()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	conn, hello, err := listener.Accept(ctx)
 	if err != nil || hello.Protocol != runner.Protocol {
-		t.Fatalf("%+v, %v", hello, err)
+		t.Fatalf("got the hello %+v and the error %v, want the current protocol", hello, err)
 	}
 	t.Cleanup(func() { conn.Close() })
 	l.conn = conn
 	return l
 }
 
-func (l *lane) next() runner.Message {
+func (l *lane) receive() runner.Message {
 	l.t.Helper()
 	l.conn.SetReceiveDeadline(time.Now().Add(20 * time.Second))
 	m, err := l.conn.Receive()
@@ -68,7 +70,7 @@ func (l *lane) send(m runner.Message) {
 	}
 }
 
-func (l *lane) order(attempt int, params json.RawMessage) {
+func (l *lane) sendOrder(attempt int, params json.RawMessage) {
 	l.t.Helper()
 	orders, err := ordersFor(runner.Attempt{Gang: "sea", Number: attempt}, 1, params, l.t.TempDir())
 	if err != nil {
@@ -80,7 +82,7 @@ func (l *lane) order(attempt int, params json.RawMessage) {
 // awaitDenoise waits until the run has reached the denoise stage.
 func (l *lane) awaitDenoise() {
 	l.t.Helper()
-	for m := l.next(); m != (runner.Stage{Attempt: m.(runner.Stage).Attempt, Stage: runner.StageDenoise}); m = l.next() {
+	for m := l.receive(); m != (runner.Stage{Attempt: m.(runner.Stage).Attempt, Stage: runner.StageDenoise}); m = l.receive() {
 	}
 }
 
@@ -88,26 +90,26 @@ func (l *lane) awaitDenoise() {
 func (l *lane) awaitCancelled(attempt int) {
 	l.t.Helper()
 	for {
-		switch m := l.next().(type) {
+		switch m := l.receive().(type) {
 		case runner.Failure:
 			if m.Class != runner.ClassCancelled || m.Number != attempt {
-				l.t.Fatalf("got %+v", m)
+				l.t.Fatalf("got %+v, want the cancellation of this attempt", m)
 			}
 			return
 		case runner.Result:
-			l.t.Fatalf("a cancelled run gave %+v", m)
+			l.t.Fatalf("a cancelled run returned the result %+v, want a failure", m)
 		}
 	}
 }
 
-func (l *lane) result() runner.Result {
+func (l *lane) awaitResult() runner.Result {
 	l.t.Helper()
 	for {
-		switch m := l.next().(type) {
+		switch m := l.receive().(type) {
 		case runner.Result:
 			return m
 		case runner.Failure:
-			l.t.Fatalf("got %+v", m)
+			l.t.Fatalf("got %+v, want a result", m)
 		}
 	}
 }
@@ -115,40 +117,40 @@ func (l *lane) result() runner.Result {
 func (l *lane) drain() {
 	l.t.Helper()
 	l.send(runner.Drain{})
-	if got := <-l.code; got != 0 {
-		l.t.Errorf("exit code %d after a drain", got)
+	if got := <-l.exitCode; got != 0 {
+		l.t.Errorf("exit code %d after a drain, want 0", got)
 	}
 }
 
 // Under a keeper, a cancel interrupts a step that takes minutes, a stale cancel does nothing, and the same process
 // renders the next video.
-func TestServedByAKeeper(t *testing.T) {
-	l := openLane(t, func() int { return start(t.Context(), []string{"-load", "1ms"}) })
-	l.order(1, shortParams(`,"step_ms":600000`))
+func TestServe_CancelsARunAndRendersTheNext(t *testing.T) {
+	l := openLane(t, func() int { return runMain(t.Context(), []string{"-load", "1ms"}) })
+	l.sendOrder(1, shortParams(`,"step_ms":600000`))
 	l.awaitDenoise()
 	l.send(runner.Cancel{Attempt: runner.Attempt{Gang: "sea", Number: 2}})
 	l.send(runner.Cancel{Attempt: runner.Attempt{Gang: "sea", Number: 1}})
 	l.awaitCancelled(1)
-	l.order(2, shortParams(""))
-	result := l.result()
+	l.sendOrder(2, shortParams(""))
+	result := l.awaitResult()
 	if info, err := os.Stat(result.Path); err != nil || info.Size() == 0 || result.Number != 2 || result.Thumbnail == "" {
-		t.Errorf("result %+v: %v", result, err)
+		t.Errorf("got the result %+v (stat error: %v), want attempt 2 with a video and a thumbnail", result, err)
 	}
 	l.drain()
 }
 
-// A hundred runs in one process give the same videos as runs in fresh processes, although some are cancelled in the
-// middle of a step or while holding at a checkpoint.
-func TestWarmRunsEqualColdRuns(t *testing.T) {
+// A hundred runs in one process give the same videos as runs in fresh processes. This holds although some runs are
+// cancelled in the middle of a step, or while paused at a checkpoint.
+func TestServe_WarmRunsEqualColdRuns(t *testing.T) {
 	videos := make([]json.RawMessage, 5)
 	cold := make([]string, len(videos))
 	for i := range videos {
 		videos[i] = fmt.Appendf(nil, `{"prompt":"a %s in space","seed":%d,"steps":4,"frames":1,"width":64,"height":64,"sampler":%q}`,
 			[]string{"fish", "rocket", "star"}[i%3], i, []string{"dpmpp_2m", "dpmpp_2m_sde"}[i%2])
-		cold[i] = runGang(t, t.Context(), 1, videos[i], nil, 0).video(t)
+		cold[i] = runGang(t, t.Context(), 1, videos[i], nil, 0).requireVideo(t)
 	}
 	l := openLane(t, func() int {
-		if err := runner.Serve(t.Context(), served{quietProgram()}); err != nil {
+		if err := runner.Serve(t.Context(), keeperProgram{quietProgram()}); err != nil {
 			t.Error(err)
 		}
 		return 0
@@ -157,23 +159,23 @@ func TestWarmRunsEqualColdRuns(t *testing.T) {
 		which := n * 7 % len(videos)
 		attempt := runner.Attempt{Gang: "sea", Number: n}
 		switch n % 10 {
-		case 3: // in the middle of a step
-			l.order(n, withStepMillis(videos[which], 600000))
+		case 3: // cancel in the middle of a step
+			l.sendOrder(n, withStepMillis(videos[which], 600000))
 			l.awaitDenoise()
 			l.send(runner.Cancel{Attempt: attempt})
 			l.awaitCancelled(n)
-		case 6: // while holding at a checkpoint
-			l.order(n, withStepMillis(videos[which], 50))
+		case 6: // cancel while the run is paused at a checkpoint
+			l.sendOrder(n, withStepMillis(videos[which], 50))
 			l.send(runner.CheckpointOrder{Attempt: attempt, AtStep: 2, Hold: true})
-			for m := l.next(); m.Type() != "checkpoint"; m = l.next() {
+			for m := l.receive(); m.Type() != "checkpoint"; m = l.receive() {
 			}
 			l.send(runner.Cancel{Attempt: attempt})
 			l.awaitCancelled(n)
 		default:
-			l.order(n, videos[which])
-			data, err := os.ReadFile(l.result().Path)
+			l.sendOrder(n, videos[which])
+			data, err := os.ReadFile(l.awaitResult().Path)
 			if err != nil || string(data) != cold[which] {
-				t.Errorf("run %d gives another video than a cold one (%v)", n, err)
+				t.Errorf("the video of run %d differs from that of a fresh process (read error: %v)", n, err)
 			}
 		}
 	}

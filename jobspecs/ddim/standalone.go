@@ -19,25 +19,27 @@ import (
 
 // standalone renders one video without a keeper, with all ranks in this process.
 type standalone struct {
-	prompt string
-	params string
-	seed   uint64
-	world  int
-	image  string
-	out    string
+	prompt    string
+	params    string
+	seed      uint64
+	worldSize int
+	imagePath string
+	outputDir string
 }
 
-func (s *standalone) flags(flags *flag.FlagSet) {
+func (s *standalone) registerFlags(flags *flag.FlagSet) {
 	flags.StringVar(&s.prompt, "prompt", "", "standalone: the prompt `text`")
 	flags.StringVar(&s.params, "params", "", "standalone: params as a JSON `object`; -prompt and -seed take precedence")
 	flags.Uint64Var(&s.seed, "seed", 0, "standalone: the random seed")
-	flags.StringVar(&s.image, "image", "", "standalone: the `image` for the first frame")
-	flags.IntVar(&s.world, "world", 1, "standalone: the number of ranks")
-	flags.StringVar(&s.out, "out", ".", "standalone: the output `directory`")
+	flags.StringVar(&s.imagePath, "image", "", "standalone: the `image` for the first frame")
+	flags.IntVar(&s.worldSize, "world", 1, "standalone: the number of ranks")
+	flags.StringVar(&s.outputDir, "out", ".", "standalone: the output `directory`")
 }
 
-func (s *standalone) requested() bool { return s.prompt != "" || s.params != "" }
+// isRequested reports whether the flags ask for a standalone run.
+func (s *standalone) isRequested() bool { return s.prompt != "" || s.params != "" }
 
+// run renders the video, and returns the process's exit code.
 func (s *standalone) run(ctx context.Context, p *program) int {
 	orders, err := s.orders()
 	if err != nil {
@@ -49,7 +51,7 @@ func (s *standalone) run(ctx context.Context, p *program) int {
 		p.log.Print(err)
 		return 1
 	}
-	result, err := runTogether(ctx, p, orders, os.Stderr)
+	result, err := runAllRanks(ctx, p, orders, os.Stderr)
 	if err != nil {
 		p.log.Print(err)
 		return 1
@@ -60,8 +62,8 @@ func (s *standalone) run(ctx context.Context, p *program) int {
 
 // orders returns the orders that the keepers of a gang would send.
 func (s *standalone) orders() ([]runner.Order, error) {
-	if s.world < 1 || s.world > maxFrames {
-		return nil, fmt.Errorf("-world is %d, want 1 to %d", s.world, maxFrames)
+	if s.worldSize < 1 || s.worldSize > maxFrames {
+		return nil, fmt.Errorf("-world is %d, want 1 to %d", s.worldSize, maxFrames)
 	}
 	object := map[string]any{"seed": s.seed}
 	if s.params != "" {
@@ -79,31 +81,31 @@ func (s *standalone) orders() ([]runner.Order, error) {
 	if err != nil {
 		return nil, fmt.Errorf("-params: %w", err)
 	}
-	orders, err := ordersFor(runner.Attempt{Gang: "by-hand", Number: 1}, s.world, params, s.out)
+	orders, err := ordersFor(runner.Attempt{Gang: "by-hand", Number: 1}, s.worldSize, params, s.outputDir)
 	for rank := range orders {
-		if s.image != "" {
-			orders[rank].Inputs = map[string]string{inputImage: s.image}
+		if s.imagePath != "" {
+			orders[rank].Inputs = map[string]string{inputImage: s.imagePath}
 		}
 	}
 	return orders, err
 }
 
 // ordersFor returns the orders of a gang whose ranks all run on this machine.
-func ordersFor(attempt runner.Attempt, world int, params json.RawMessage, dir string) ([]runner.Order, error) {
+func ordersFor(attempt runner.Attempt, worldSize int, params json.RawMessage, dir string) ([]runner.Order, error) {
 	port, err := freePort()
 	if err != nil {
 		return nil, fmt.Errorf("find a port for the ranks: %w", err)
 	}
-	peers := make([]string, world)
+	peers := make([]string, worldSize)
 	for i := range peers {
 		peers[i] = "127.0.0.1"
 	}
-	orders := make([]runner.Order, world)
+	orders := make([]runner.Order, worldSize)
 	for rank := range orders {
 		orders[rank] = runner.Order{
-			Attempt: attempt, Rank: rank, World: world, Peers: peers, Params: params,
+			Attempt: attempt, Rank: rank, World: worldSize, Peers: peers, Params: params,
 			Env: map[string]string{
-				"RANK": strconv.Itoa(rank), "WORLD_SIZE": strconv.Itoa(world), "GROUP_RANK": "0",
+				"RANK": strconv.Itoa(rank), "WORLD_SIZE": strconv.Itoa(worldSize), "GROUP_RANK": "0",
 				"MASTER_ADDR": peers[0], "MASTER_PORT": strconv.Itoa(port),
 			},
 			OutputDir: dir, CheckpointDir: filepath.Join(dir, "checkpoints"),
@@ -121,10 +123,10 @@ func freePort() (int, error) {
 	return l.Addr().(*net.TCPAddr).Port, nil
 }
 
-// runTogether executes all orders of a gang concurrently, and returns rank 0's result.
-func runTogether(ctx context.Context, p *program, orders []runner.Order, out io.Writer) (runner.Result, error) {
+// runAllRanks executes all orders of a gang concurrently, and returns rank 0's result.
+func runAllRanks(ctx context.Context, p *program, orders []runner.Order, out io.Writer) (runner.Result, error) {
 	group, ctx := errgroup.WithContext(ctx)
-	var first runner.Result
+	var rank0Result runner.Result
 	for rank, order := range orders {
 		group.Go(func() error {
 			progress := &printedProgress{out: io.Discard}
@@ -133,13 +135,13 @@ func runTogether(ctx context.Context, p *program, orders []runner.Order, out io.
 			}
 			result, err := p.Run(ctx, order, progress)
 			if rank == 0 {
-				first = result
+				rank0Result = result
 			}
 			return err
 		})
 	}
 	err := group.Wait()
-	return first, err
+	return rank0Result, err
 }
 
 // printedProgress prints progress for a human reader.

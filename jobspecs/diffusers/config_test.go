@@ -19,7 +19,8 @@ func writeConfig(t *testing.T, text string) string {
 	return path
 }
 
-// requireModels loads a file both as an agent's only videos block and as `gangd dev -config` does.
+// requireModels loads a configuration file twice: as an agent's only videos block, and as `gangd dev -config` does.
+// It checks that the second catalog has the models.
 func requireModels(t *testing.T, path string, models ...string) {
 	t.Helper()
 	blob := writeConfig(t, `blob { url = "file:///blobs" }`)

@@ -14,7 +14,7 @@ import (
 func TestTraining_Finetune_BindsNCCLToItsOwnGPU(t *testing.T) {
 	t.Parallel()
 	pythontest.DependOn(t, "train.py", "testdata")
-	python := pythontest.Interpreter(t, "gangrun") // which has PyTorch's CUDA build
+	python := pythontest.Interpreter(t, "gangrun") // this environment has PyTorch's CUDA build
 	for name, c := range map[string]struct {
 		env  []string
 		want string

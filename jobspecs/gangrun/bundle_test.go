@@ -6,8 +6,9 @@ import (
 	"github.com/gangd/gangd/jobspecs/pythontest"
 )
 
-// withBundle runs a script in a new directory that has only gangrun.py and loop.py. $sources is the package's directory.
-func withBundle(t *testing.T, script string) {
+// runWithBundle runs a script in a new directory that has only gangrun.py and loop.py. In the script, $sources is the
+// package's directory.
+func runWithBundle(t *testing.T, script string) {
 	t.Helper()
 	pythontest.DependOn(t, "../../.tools/gangrun-bundle")
 	const prepare = `../../.tools/gangrun-bundle >"$1/gangrun.py"
@@ -16,25 +17,25 @@ func withBundle(t *testing.T, script string) {
 		cd "$1"
 		unset PYTHONPATH
 		`
-	shell(t, "pytest", prepare+script, t.TempDir())
+	runShell(t, "pytest", prepare+script, t.TempDir())
 }
 
 func TestBundle_RunsAProgram(t *testing.T) {
 	t.Parallel()
-	// -S leaves only the standard library. The exit code is 0 only if the resume is exact.
+	// Python's -S flag hides all packages except the standard library. The exit code is 0 only if the resume is exact.
 	const run = `"$python" -S loop.py --params '{"prompt": ""}' --verify-resume`
 	t.Run("beside the script", func(t *testing.T) {
-		withBundle(t, run)
+		runWithBundle(t, run)
 	})
 	t.Run("in a package", func(t *testing.T) {
-		withBundle(t, `mkdir lib; mv gangrun.py lib; sed -i 's/^import gangrun/from lib &/' loop.py; `+run)
+		runWithBundle(t, `mkdir lib; mv gangrun.py lib; sed -i 's/^import gangrun/from lib &/' loop.py; `+run)
 	})
 }
 
-// The runner's modules need PyTorch, so their text is compared instead.
+// Importing the runner's modules needs PyTorch, so this test compares their source text instead.
 func TestBundle_HasTheDiffusersRunner(t *testing.T) {
 	t.Parallel()
-	withBundle(t, `"$python" -Sc '
+	runWithBundle(t, `"$python" -Sc '
 import importlib.util, pathlib, sys
 for file in map(pathlib.Path, sys.argv[1:]):
     spec = importlib.util.find_spec("gangrun.diffusers." + file.stem)

@@ -18,7 +18,7 @@ func pytestWithExtras(t *testing.T, directory string) {
 	if *everything {
 		script = "GANGD_EVERYTHING=1 " + pytest
 	}
-	t.Log(shell(t, "gangrun", script, directory))
+	t.Log(runShell(t, "gangrun", script, directory))
 }
 
 func TestTraining_Gangrun(t *testing.T) {
@@ -27,7 +27,7 @@ func TestTraining_Gangrun(t *testing.T) {
 }
 
 // realTorch is the environment with PyTorch.
-const realTorch torch = "torch"
+const realTorch torchEnv = "torch"
 
 func TestTraining_Protocol(t *testing.T) {
 	t.Run("EveryStepResumesToTheSameVideo", func(t *testing.T) { testEveryStepResumesToTheSameVideo(t, realTorch) })

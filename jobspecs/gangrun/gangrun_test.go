@@ -13,8 +13,9 @@ import (
 	"github.com/gangd/gangd/jobspecs/pythontest"
 )
 
-// shell runs a script in which $python is the interpreter of the named environment.
-func shell(t *testing.T, environment, script string, args ...string) string {
+// runShell runs a Bash script in which $python is the interpreter of the named environment. It returns the output,
+// and fails the test if the script fails.
+func runShell(t *testing.T, environment, script string, args ...string) string {
 	t.Helper()
 	pythontest.DependOn(t, ".")
 	cmd := exec.CommandContext(t.Context(), "bash", "-euc", script, "bash")
@@ -31,11 +32,11 @@ const pytest = `"$python" -m pytest --quiet --durations=5 "$@"`
 
 func TestCore(t *testing.T) {
 	t.Parallel()
-	t.Log(shell(t, "pytest", pytest, "tests/core"))
+	t.Log(runShell(t, "pytest", pytest, "tests/core"))
 }
 
 func TestReferencePage_IsCurrent(t *testing.T) {
 	t.Parallel()
 	pythontest.DependOn(t, "../../docs/reference/gangrun.md")
-	shell(t, "pytest", `"$python" tools/generate.py --check`)
+	runShell(t, "pytest", `"$python" tools/generate.py --check`)
 }

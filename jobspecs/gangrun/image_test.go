@@ -10,8 +10,8 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 )
 
-// fromImages selects an image-to-video model.
-const fromImages = "WAN_MODEL=I2V@1"
+// imageModelEnv is the environment variable that selects an image-to-video model.
+const imageModelEnv = "WAN_MODEL=I2V@1"
 
 func TestInputImage_DeterminesTheVideo(t *testing.T) {
 	dir := t.TempDir()
@@ -21,8 +21,8 @@ func TestInputImage_DeterminesTheVideo(t *testing.T) {
 		if err := os.WriteFile(path, []byte(image), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		cmd := render(t, imitated, append(args, "--input", "image="+path, "--out", dir, "--params", string(params("a cat")))...)
-		cmd.Env = append(cmd.Env, fromImages)
+		cmd := renderCommand(t, fakeTorch, append(args, "--input", "image="+path, "--out", dir, "--params", string(params("a cat")))...)
+		cmd.Env = append(cmd.Env, imageModelEnv)
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}
@@ -34,10 +34,10 @@ func TestInputImage_DeterminesTheVideo(t *testing.T) {
 	}
 	want := video("picture of a cat", "--checkpoint-at", "4")
 	if !bytes.Equal(video("picture of a cat", "--resume", filepath.Join(dir, "attempt-1-step-0004-rank-000.gangrun")), want) {
-		t.Error("the resumed run gives another video")
+		t.Error("the resumed run's video differs from the uninterrupted run's")
 	}
 	if bytes.Equal(video("picture of a dog"), want) {
-		t.Error("two pictures give one video")
+		t.Error("two different input images give the same video")
 	}
 }
 
@@ -53,17 +53,17 @@ func TestInputImage_MustSuitTheModel(t *testing.T) {
 		wantMessage string
 	}{
 		{"WAN_MODEL=wan@1", image, "wan@1 takes no image"},
-		{fromImages, nil, "I2V@1 needs an image"},
-		{fromImages, image, "the image cannot be read: cannot identify image file"},
+		{imageModelEnv, nil, "I2V@1 needs an image"},
+		{imageModelEnv, image, "the image cannot be read: cannot identify image file"},
 	} {
-		cmd := render(t, imitated)
+		cmd := renderCommand(t, fakeTorch)
 		cmd.Env = append(cmd.Env, c.model)
 		l := connect(t, cmd)
-		until[runner.Ready](l)
-		order := l.order(1)
+		receiveUntil[runner.Ready](l)
+		order := l.newOrder(1)
 		order.Inputs = c.inputs
 		l.send(order)
-		if f := l.failure(); f.Class != "bad_params" || f.Retryable || !strings.Contains(f.Message, c.wantMessage) {
+		if f := l.awaitFailure(); f.Class != "bad_params" || f.Retryable || !strings.Contains(f.Message, c.wantMessage) {
 			t.Errorf("the run ended with %+v, want %q", f, c.wantMessage)
 		}
 	}

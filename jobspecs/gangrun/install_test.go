@@ -18,10 +18,10 @@ func buildWheel(t *testing.T) {
 	pythontest.DependOn(t, "../../Makefile")
 	wheelLock.Lock()
 	defer wheelLock.Unlock()
-	shell(t, "pytest", "make -sC ../.. wheel")
+	runShell(t, "pytest", "make -sC ../.. wheel")
 }
 
-// Each way to install gives a typed package that runs a program with the standard library alone.
+// Each installation method gives a package with type information, which can run a program with only the standard library.
 func TestInstall(t *testing.T) {
 	t.Parallel()
 	buildWheel(t)
@@ -35,11 +35,11 @@ func TestInstall(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			shell(t, "pytest", source+`
+			runShell(t, "pytest", source+`
 				"$2" -m pip install --no-index --no-build-isolation --target "$1/site" "$source"
 				ls "$1"/site/{gangrun/py.typed,bin/gangrun-engine}
 				PYTHONPATH=$1/site "$python" -S "$1/site/bin/gangrun-diffusers" 2>&1 | grep -F 'its extra [diffusers]'`, dir, builder)
-			out := shell(t, "pytest", `PYTHONPATH=$1 "$python" -S tests/testdata/flawed.py --params '{"x": 1}' --out "$2" --verify-resume`,
+			out := runShell(t, "pytest", `PYTHONPATH=$1 "$python" -S tests/testdata/flawed.py --params '{"x": 1}' --out "$2" --verify-resume`,
 				filepath.Join(dir, "site"), dir)
 			if !strings.Contains(out, "exact:") {
 				t.Error(out)
@@ -48,7 +48,7 @@ func TestInstall(t *testing.T) {
 	}
 }
 
-// Each earlier installation has other code, which pip keeps if its version is that of the new one.
+// Each case first installs different code. pip would keep that code if it had the same version number as the new code.
 func TestInstall_ReplacesEarlierCode(t *testing.T) {
 	t.Parallel()
 	buildWheel(t)
@@ -60,7 +60,7 @@ func TestInstall_ReplacesEarlierCode(t *testing.T) {
 		wheel        = `source=$(echo ../../.bin/gangrun-*.whl)`
 		directory    = `source=$PWD`
 	)
-	// The environment takes pip and flit from the builder's.
+	// The new virtual environment imports pip and flit from the builder's environment.
 	const upgrade = `
 		"$2" -m venv --without-pip "$1/venv"
 		site=$(echo "$1"/venv/lib/python*/site-packages)
@@ -71,13 +71,13 @@ func TestInstall_ReplacesEarlierCode(t *testing.T) {
 		diff --recursive --brief --exclude=__pycache__ src/gangrun "$site/gangrun"`
 
 	for _, c := range []struct{ name, earlier, source string }{
-		{"release 0.4 by the wheel", release04, wheel},
-		{"an earlier build by the wheel", earlierBuild, wheel},
-		{"an earlier build by the directory", earlierBuild, directory},
+		{"the wheel replaces release 0.4", release04, wheel},
+		{"the wheel replaces an earlier build", earlierBuild, wheel},
+		{"the source directory replaces an earlier build", earlierBuild, directory},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			script := "mkdir \"$1/earlier\"\n" + c.earlier + "\n" + c.source + upgrade
-			shell(t, "pytest", script, t.TempDir(), builder)
+			runShell(t, "pytest", script, t.TempDir(), builder)
 		})
 	}
 }

@@ -27,31 +27,32 @@ const (
 	steps = 6
 )
 
-// torch names the Python environment that provides the runner's tensors.
-type torch string
+// torchEnv names the Python environment that provides the runner's tensors.
+type torchEnv string
 
-// imitated uses the fake torch in testdata/torchless.
-const imitated torch = "pytest"
+// fakeTorch is the environment without PyTorch, which uses the fake in testdata/torchless.
+const fakeTorch torchEnv = "pytest"
 
-// render returns the command of a Wan runner that uses gangrun's public API, with a fake diffusers.
-func render(t *testing.T, torch torch, args ...string) *exec.Cmd {
+// renderCommand returns the command of a Wan runner that uses gangrun's public API, with a fake diffusers.
+func renderCommand(t *testing.T, torch torchEnv, args ...string) *exec.Cmd {
 	t.Helper()
-	return script(t, torch, "testdata/released_render.py", args...)
+	return scriptCommand(t, torch, "testdata/released_render.py", args...)
 }
 
-func script(t *testing.T, torch torch, name string, args ...string) *exec.Cmd {
+// scriptCommand returns the command that runs a Python script with gangrun and the fakes in testdata on its path.
+func scriptCommand(t *testing.T, torch torchEnv, name string, args ...string) *exec.Cmd {
 	t.Helper()
 	project, err := filepath.Abs(".")
 	if err != nil {
 		t.Fatal(err)
 	}
-	imitations := filepath.Join(project, "testdata")
-	path := []string{filepath.Join(project, "src"), imitations}
-	if torch == imitated {
-		path = append(path, filepath.Join(imitations, "torchless"))
+	fakesDir := filepath.Join(project, "testdata")
+	path := []string{filepath.Join(project, "src"), fakesDir}
+	if torch == fakeTorch {
+		path = append(path, filepath.Join(fakesDir, "torchless"))
 	}
-	if more := os.Getenv("PYTHONPATH"); more != "" {
-		path = append(path, more)
+	if inheritedPath := os.Getenv("PYTHONPATH"); inheritedPath != "" {
+		path = append(path, inheritedPath)
 	}
 	pythontest.DependOn(t, ".")
 	interpreter := pythontest.Interpreter(t, string(torch))
@@ -65,15 +66,15 @@ type lane struct {
 	t      *testing.T
 	dir    string
 	conn   *runner.Conn
-	stderr chan string // lines of its standard error
+	stderr chan string // the lines of the process's standard error
 	exit   chan error
 }
 
 // openLane starts the Wan runner in a lane, and waits until its weights are loaded.
-func openLane(t *testing.T, torch torch) *lane {
+func openLane(t *testing.T, torch torchEnv) *lane {
 	t.Helper()
-	l := connect(t, render(t, torch))
-	until[runner.Ready](l)
+	l := connect(t, renderCommand(t, torch))
+	receiveUntil[runner.Ready](l)
 	return l
 }
 
@@ -97,7 +98,7 @@ func connect(t *testing.T, cmd *exec.Cmd) *lane {
 	}
 	t.Cleanup(func() { l.conn.Close() })
 	if hello.PID != cmd.Process.Pid || (hello.ModelDigest == "") != hello.Parking {
-		t.Errorf("process %d says hello with %+v", cmd.Process.Pid, hello)
+		t.Errorf("process %d sent the hello %+v, want its PID and either a model digest or parking", cmd.Process.Pid, hello)
 	}
 	return l
 }
@@ -139,27 +140,27 @@ func (l *lane) log() string {
 	}
 }
 
-// await waits until the process logs a line that contains the text.
-func (l *lane) await(text string) {
+// awaitLog waits until the process logs a line that contains the text.
+func (l *lane) awaitLog(text string) {
 	l.t.Helper()
 	timeout := time.After(waitTimeout)
 	for {
 		select {
 		case line, open := <-l.stderr:
 			if !open {
-				l.t.Fatalf("the runner ended without saying %q", text)
+				l.t.Fatalf("the runner exited without logging %q", text)
 			}
 			if strings.Contains(line, text) {
 				return
 			}
 		case <-timeout:
-			l.t.Fatalf("the runner does not say %q", text)
+			l.t.Fatalf("timed out waiting for the runner to log %q", text)
 		}
 	}
 }
 
-// end waits for the process to exit, and returns its exit code.
-func (l *lane) end() int {
+// awaitExit waits for the process to exit, and returns its exit code.
+func (l *lane) awaitExit() int {
 	l.t.Helper()
 	select {
 	case err := <-l.exit:
@@ -171,7 +172,7 @@ func (l *lane) end() int {
 		}
 		return 0
 	case <-time.After(waitTimeout):
-		l.t.Fatal("the runner does not end")
+		l.t.Fatal("timed out waiting for the runner to exit")
 		return 0
 	}
 }
@@ -195,8 +196,8 @@ func (l *lane) receive() runner.Message {
 	return m
 }
 
-// until receives messages until one has type M. It also returns the messages before that one.
-func until[M runner.Message](l *lane) (M, []runner.Message) {
+// receiveUntil receives messages until one has type M. It also returns the messages before that one.
+func receiveUntil[M runner.Message](l *lane) (M, []runner.Message) {
 	l.t.Helper()
 	var before []runner.Message
 	for {
@@ -212,8 +213,8 @@ func until[M runner.Message](l *lane) (M, []runner.Message) {
 	}
 }
 
-// order returns an order for a short render on one rank. The caller may change it before sending it.
-func (l *lane) order(attempt int) runner.Order {
+// newOrder returns an order for a short render on one rank. The caller may change it before sending it.
+func (l *lane) newOrder(attempt int) runner.Order {
 	return runner.Order{
 		Attempt: runner.Attempt{Gang: "sea", Number: attempt}, World: 1, Peers: []string{"node1"},
 		Env:       map[string]string{"RANK": "0", "WORLD_SIZE": "1"},
@@ -237,7 +238,7 @@ func asRank(order runner.Order, rank, world int) runner.Order {
 // outcome is the result of a run.
 type outcome struct {
 	video string            // rank 0's output
-	crcs  [steps + 1]uint32 // of each step that ran
+	crcs  [steps + 1]uint32 // indexed by step; 0 for a step that did not run
 }
 
 // render executes an order that must succeed.
@@ -247,12 +248,13 @@ func (l *lane) render(order runner.Order) outcome {
 		l.t.Fatal(err)
 	}
 	l.send(order)
-	return l.finish()
+	return l.awaitOutcome()
 }
 
-func (l *lane) finish() outcome {
+// awaitOutcome waits for the current run to succeed, and returns its outcome.
+func (l *lane) awaitOutcome() outcome {
 	l.t.Helper()
-	result, before := until[runner.Result](l)
+	result, before := receiveUntil[runner.Result](l)
 	var o outcome
 	for _, m := range before {
 		if s, ok := m.(runner.Step); ok {
@@ -272,48 +274,49 @@ func (l *lane) finish() outcome {
 	return o
 }
 
-// failure waits for a run to fail, and returns the runner's report.
-func (l *lane) failure() runner.Failure {
+// awaitFailure waits for a run to fail, and returns the runner's report.
+func (l *lane) awaitFailure() runner.Failure {
 	l.t.Helper()
 	for {
 		switch m := l.receive().(type) {
 		case runner.Failure:
 			return m
 		case runner.Result:
-			l.t.Fatalf("the run succeeded: %+v", m)
+			l.t.Fatalf("the run succeeded with %+v, want a failure", m)
 		}
 	}
 }
 
-// startWithCheckpoint starts a run that already has a checkpoint order. It queues both messages behind another run
-// that sleeps, and then cancels that run.
+// startWithCheckpoint starts a run whose checkpoint order arrives before its first step. To ensure that, it queues
+// both messages behind another run that sleeps, and then cancels that run. If hold is set, the run pauses after the
+// checkpoint.
 func (l *lane) startWithCheckpoint(order runner.Order, step int, hold bool) {
 	l.t.Helper()
 	if err := os.MkdirAll(order.OutputDir, 0o755); err != nil {
 		l.t.Fatal(err)
 	}
-	sleeper := l.order(order.Number)
+	sleeper := l.newOrder(order.Number)
 	sleeper.Gang = "sleeper"
 	sleeper.Params = params("sleep in step 1")
 	l.send(sleeper)
-	l.await("asleep")
+	l.awaitLog("asleep")
 	l.send(order)
 	l.send(runner.CheckpointOrder{Attempt: order.Attempt, AtStep: step, Hold: hold})
 	l.send(runner.Cancel{Attempt: sleeper.Attempt})
-	if f := l.failure(); f.Attempt != sleeper.Attempt {
-		l.t.Fatalf("cancelled the run that sleeps, got %+v", f)
+	if f := l.awaitFailure(); f.Attempt != sleeper.Attempt {
+		l.t.Fatalf("got %+v, want the cancellation of the sleeping run", f)
 	}
 }
 
-// shards makes the rank hold at each step, and collects its checkpoints.
-func (l *lane) shards(order runner.Order) (shards [steps + 1]runner.Shard) {
+// collectShards runs the order, pauses it at each step for a checkpoint, and returns the shards indexed by step.
+func (l *lane) collectShards(order runner.Order) (shards [steps + 1]runner.Shard) {
 	l.t.Helper()
 	l.startWithCheckpoint(order, 1, true)
 	for i := 1; i <= steps; i++ {
 		if i > 1 {
 			l.send(runner.CheckpointOrder{Attempt: order.Attempt, AtStep: i, Hold: i < steps})
 		}
-		c, _ := until[runner.Checkpoint](l)
+		c, _ := receiveUntil[runner.Checkpoint](l)
 		if c.I != i || c.Path == "" {
 			l.t.Fatalf("ordered a checkpoint of step %d, got %+v\n%s", i, c, l.log())
 		}

@@ -12,19 +12,19 @@ import (
 	"testing"
 )
 
-// root is the repository, relative to a package directly under jobspecs.
+// root is the path of the repository's root, relative to a package directly under jobspecs.
 const root = "../.."
 
 // Interpreter returns the path of a Python with the packages of .tools/python/NAME.txt, and installs them on first use.
 func Interpreter(t testing.TB, name string) string {
 	t.Helper()
-	provide := filepath.Join(root, ".tools/python/provide")
-	DependOn(t, provide, filepath.Join(root, ".tools/python", name+".txt"))
+	provideScript := filepath.Join(root, ".tools/python/provide")
+	DependOn(t, provideScript, filepath.Join(root, ".tools/python", name+".txt"))
 	for _, variable := range []string{"GANGD_" + strings.ToUpper(name) + "_PYTHON", "GANGD_TOOLS_CACHE", "PATH"} {
-		_ = os.Getenv(variable) // provide reads it
+		_ = os.Getenv(variable) // the script reads it, so go test's cache must depend on it
 	}
 	var stderr strings.Builder
-	cmd := exec.CommandContext(t.Context(), provide, name)
+	cmd := exec.CommandContext(t.Context(), provideScript, name)
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
@@ -37,13 +37,14 @@ func Interpreter(t testing.TB, name string) string {
 func DependOn(t testing.TB, paths ...string) {
 	t.Helper()
 	for _, path := range paths {
-		if err := filepath.WalkDir(path, stat); err != nil {
+		if err := filepath.WalkDir(path, statForCache); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
-func stat(path string, _ fs.DirEntry, err error) error {
+// statForCache calls os.Stat on the path, which makes go test's cache depend on the file.
+func statForCache(path string, _ fs.DirEntry, err error) error {
 	if err != nil {
 		return err
 	}

@@ -16,14 +16,14 @@ import (
 	"github.com/gangd/gangd/jobspecs/ddim/sampler"
 )
 
-func config(t *testing.T, world int) Config {
+func newConfig(t *testing.T, worldSize int) Config {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	return Config{Addr: l.Addr().String(), Gang: "sea", Attempt: 2, World: world, Model: "m",
+	return Config{Addr: l.Addr().String(), Gang: "sea", Attempt: 2, World: worldSize, Model: "m",
 		JoinTimeout: 10 * time.Second, OpTimeout: 10 * time.Second}
 }
 
@@ -60,8 +60,8 @@ func forEachRank(t *testing.T, n int, do func(rank int) error) {
 	}
 }
 
-// The summands differ by orders of magnitude, so that another order would give other bits.
-func TestSumsHaveTheSameBitsAtEveryWorldSize(t *testing.T) {
+// The summands differ by orders of magnitude, so that adding them in a different order would change the result.
+func TestSumInOrder_IsBitIdenticalAtEveryWorldSize(t *testing.T) {
 	const frames, clips = 16, 5
 	random := rand.New(rand.NewPCG(1, 2))
 	perFrame := make([][]float64, frames)
@@ -71,21 +71,21 @@ func TestSumsHaveTheSameBitsAtEveryWorldSize(t *testing.T) {
 		}
 	}
 	want := sampler.SumInOrder(perFrame)
-	for _, world := range []int{1, 2, 3, 4, 5, 8, 16} {
-		groups := joinAll(t, t.Context(), config(t, world))
+	for _, worldSize := range []int{1, 2, 3, 4, 5, 8, 16} {
+		groups := joinAll(t, t.Context(), newConfig(t, worldSize))
 		for range 3 {
-			forEachRank(t, world, func(rank int) error {
-				got, err := groups[rank].SumInOrder(t.Context(), perFrame[rank*frames/world:(rank+1)*frames/world])
+			forEachRank(t, worldSize, func(rank int) error {
+				got, err := groups[rank].SumInOrder(t.Context(), perFrame[rank*frames/worldSize:(rank+1)*frames/worldSize])
 				if err == nil && !reflect.DeepEqual(got, want) {
-					err = fmt.Errorf("world %d: got %v, want %v", world, got, want)
+					err = fmt.Errorf("world %d: got %v, want %v", worldSize, got, want)
 				}
 				return err
 			})
 		}
-		forEachRank(t, world, func(rank int) error {
+		forEachRank(t, worldSize, func(rank int) error {
 			blocks, err := groups[rank].Gather(t.Context(), []byte{byte(rank)})
-			groups[rank].Leave() // the others may be gone before rank 0 has read
-			if rank == 0 && len(blocks) != world || rank != 0 && blocks != nil {
+			groups[rank].Leave() // the other ranks may leave before rank 0 has read their blocks
+			if rank == 0 && len(blocks) != worldSize || rank != 0 && blocks != nil {
 				return fmt.Errorf("gathered %v", blocks)
 			}
 			for i, b := range blocks {
@@ -100,7 +100,7 @@ func TestSumsHaveTheSameBitsAtEveryWorldSize(t *testing.T) {
 
 // Unrelated clients and ranks of a stale attempt are refused with a reason, and do not disturb the gang.
 func TestJoin_RefusesMismatchedPeers(t *testing.T) {
-	cfg := config(t, 2)
+	cfg := newConfig(t, 2)
 	joined := make(chan *Group, 2)
 	join := func(rank int) {
 		g, err := Join(t.Context(), withRank(cfg, rank))
@@ -152,7 +152,7 @@ func TestJoin_RefusesMismatchedPeers(t *testing.T) {
 }
 
 func TestJoin_RefusesDuplicateRank(t *testing.T) {
-	cfg := config(t, 3)
+	cfg := newConfig(t, 3)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	go Join(ctx, withRank(cfg, 0))
@@ -166,8 +166,8 @@ func TestJoin_RefusesDuplicateRank(t *testing.T) {
 	}
 }
 
-func TestAPartialGangDoesNotStart(t *testing.T) {
-	cfg := config(t, 3)
+func TestJoin_TimesOutWithoutAllRanks(t *testing.T) {
+	cfg := newConfig(t, 3)
 	cfg.JoinTimeout = 300 * time.Millisecond
 	for _, rank := range []int{0, 1} {
 		if _, err := Join(t.Context(), withRank(cfg, rank)); !errors.Is(err, ErrPeerLost) {
@@ -177,30 +177,30 @@ func TestAPartialGangDoesNotStart(t *testing.T) {
 }
 
 // When one rank dies, all others notice immediately, although none of them is waiting for it.
-func TestALostRankIsSeenByAll(t *testing.T) {
-	groups := joinAll(t, t.Context(), config(t, 4))
+func TestGroup_AllRanksNoticeALostRank(t *testing.T) {
+	groups := joinAll(t, t.Context(), newConfig(t, 4))
 	start := time.Now()
-	groups[3].peers[0].conn.Close() // as when its process is killed
+	groups[3].peers[0].conn.Close() // as if rank 3's process were killed
 	for rank, g := range groups {
 		select {
 		case <-g.Context().Done():
 		case <-time.After(5 * time.Second):
-			t.Fatalf("rank %d does not know", rank)
+			t.Fatalf("rank %d did not notice the lost rank", rank)
 		}
 		if _, err := g.SumInOrder(t.Context(), [][]float64{{1}}); !errors.Is(err, ErrPeerLost) {
 			t.Errorf("rank %d: %v", rank, err)
 		}
 	}
 	if took := time.Since(start); took > 2*time.Second {
-		t.Errorf("that took %v", took)
+		t.Errorf("the ranks took %v to notice the loss, want at most 2s", took)
 	}
 	if err := groups[1].Err(); !strings.Contains(err.Error(), "rank 3") && !strings.Contains(err.Error(), "rank 0") {
-		t.Errorf("rank 1 was told %v", err)
+		t.Errorf("rank 1's error is %v, want one that names rank 3 or rank 0", err)
 	}
 }
 
 func TestSumInOrder_TimesOutOnSilentRank(t *testing.T) {
-	cfg := config(t, 3)
+	cfg := newConfig(t, 3)
 	cfg.OpTimeout = 200 * time.Millisecond
 	groups := joinAll(t, t.Context(), cfg)
 	forEachRank(t, 2, func(rank int) error { // rank 2 hangs
@@ -211,10 +211,10 @@ func TestSumInOrder_TimesOutOnSilentRank(t *testing.T) {
 	})
 }
 
-func TestCancelBreaksTheGang(t *testing.T) {
+func TestGroup_AbortsWhenItsContextIsCancelled(t *testing.T) {
 	reason := errors.New("cancelled by the user")
 	ctx, cancel := context.WithCancelCause(t.Context())
-	groups := joinAll(t, ctx, config(t, 2))
+	groups := joinAll(t, ctx, newConfig(t, 2))
 	cancel(reason)
 	forEachRank(t, 2, func(rank int) error {
 		if _, err := groups[rank].SumInOrder(ctx, [][]float64{{1}}); !errors.Is(err, reason) && !errors.Is(err, ErrPeerLost) {
@@ -225,7 +225,7 @@ func TestCancelBreaksTheGang(t *testing.T) {
 }
 
 func TestSumInOrder_RejectsMalformedBlock(t *testing.T) {
-	groups := joinAll(t, t.Context(), config(t, 2))
+	groups := joinAll(t, t.Context(), newConfig(t, 2))
 	if _, err := groups[1].Gather(t.Context(), []byte{1, 2, 3}); err != nil { // not a whole number of vectors
 		t.Fatal(err)
 	}
@@ -235,13 +235,13 @@ func TestSumInOrder_RejectsMalformedBlock(t *testing.T) {
 }
 
 func TestRotate(t *testing.T) {
-	for _, world := range []int{1, 2, 5} {
-		groups := joinAll(t, t.Context(), config(t, world))
+	for _, worldSize := range []int{1, 2, 5} {
+		groups := joinAll(t, t.Context(), newConfig(t, worldSize))
 		for places := range 3 {
-			forEachRank(t, world, func(rank int) error {
+			forEachRank(t, worldSize, func(rank int) error {
 				got, err := groups[rank].Rotate(t.Context(), places, []byte{byte(rank)})
-				if want := (rank + 2*world - places) % world; err == nil && (len(got) != 1 || int(got[0]) != want) {
-					err = fmt.Errorf("world %d, %d places: got %v, want the block of rank %d", world, places, got, want)
+				if want := (rank + 2*worldSize - places) % worldSize; err == nil && (len(got) != 1 || int(got[0]) != want) {
+					err = fmt.Errorf("world %d, %d places: got %v, want the block of rank %d", worldSize, places, got, want)
 				}
 				return err
 			})
@@ -254,12 +254,12 @@ func TestRotate(t *testing.T) {
 
 func TestAbandon_NotifiesAllRanks(t *testing.T) {
 	for _, failing := range []int{0, 2} {
-		groups := joinAll(t, t.Context(), config(t, 3))
+		groups := joinAll(t, t.Context(), newConfig(t, 3))
 		groups[failing].Abandon(errors.New("no room"))
 		for rank, g := range groups {
 			<-g.Context().Done()
 			if err := g.Err(); !errors.Is(err, ErrPeerLost) || failing == 0 && !strings.Contains(err.Error(), "rank 0 has failed: no room") {
-				t.Errorf("when rank %d fails, rank %d says %v", failing, rank, err)
+				t.Errorf("when rank %d fails, rank %d returns %v, want ErrPeerLost with the reason", failing, rank, err)
 			}
 		}
 	}

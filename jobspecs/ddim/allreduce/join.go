@@ -15,14 +15,13 @@ const (
 	// DefaultJoinTimeout limits how long ranks wait for each other at the start.
 	DefaultJoinTimeout = 30 * time.Second
 
-	// DefaultOpTimeout limits one reduction or gather. Ranks reach an operation at different times, because their
-	// workloads differ.
+	// DefaultOpTimeout limits one reduction or gather. It includes the wait for slower ranks, which reach the operation later.
 	DefaultOpTimeout = 30 * time.Second
 
-	// handshakeTimeout limits one handshake, so that a silent client cannot occupy a slot.
+	// handshakeTimeout limits one handshake, so that a silent client cannot keep one of acceptAll's slots forever.
 	handshakeTimeout = 5 * time.Second
 
-	// The range of delays between attempts to dial, or to listen on a port that is not free yet.
+	// These bound the delay between attempts to dial, or to listen on a port that is not free yet.
 	minRetryDelay = 10 * time.Millisecond
 	maxRetryDelay = 250 * time.Millisecond
 )
@@ -48,12 +47,12 @@ type Config struct {
 	OpTimeout   time.Duration // 0 means DefaultOpTimeout
 }
 
-// Join connects the ranks. It returns once this rank is accepted, or on rank 0, once all ranks are. The group is
-// aborted when ctx ends.
+// Join connects the ranks. On rank 0, it returns once all ranks have been accepted. On any other rank, it returns
+// once rank 0 has accepted that rank. The group is aborted when ctx ends.
 func Join(ctx context.Context, cfg Config) (*Group, error) {
 	cfg.JoinTimeout = cmp.Or(cfg.JoinTimeout, DefaultJoinTimeout)
 	cfg.OpTimeout = cmp.Or(cfg.OpTimeout, DefaultOpTimeout)
-	joining, cancel := context.WithTimeoutCause(ctx, cfg.JoinTimeout,
+	joinCtx, cancel := context.WithTimeoutCause(ctx, cfg.JoinTimeout,
 		fmt.Errorf("%w: not all %d ranks joined within %v", ErrPeerLost, cfg.World, cfg.JoinTimeout))
 	defer cancel()
 	var conns []net.Conn
@@ -61,9 +60,9 @@ func Join(ctx context.Context, cfg Config) (*Group, error) {
 	switch {
 	case cfg.World == 1:
 	case cfg.Rank == 0:
-		conns, err = acceptRanks(joining, cfg)
+		conns, err = acceptRanks(joinCtx, cfg)
 	default:
-		conns, err = dial(joining, cfg)
+		conns, err = dial(joinCtx, cfg)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("join gang %q attempt %d as rank %d at %s: %w", cfg.Gang, cfg.Attempt, cfg.Rank, cfg.Addr, err)
@@ -71,10 +70,10 @@ func Join(ctx context.Context, cfg Config) (*Group, error) {
 	return newGroup(ctx, cfg, conns), nil
 }
 
-// arrival is the result of one handshake on rank 0.
+// arrival is a connection to rank 0 whose hello is valid.
 type arrival struct {
 	conn net.Conn
-	rank int // 0 if refused
+	rank int // the rank that the hello names
 }
 
 // acceptRanks is rank 0's side of Join. It accepts connections until every other rank has one.
@@ -94,16 +93,16 @@ func acceptRanks(ctx context.Context, cfg Config) ([]net.Conn, error) {
 	conns := make([]net.Conn, cfg.World)
 	for missing := cfg.World - 1; missing > 0; {
 		select {
-		case n := <-arrivals:
-			if conns[n.rank] != nil {
-				refuse(n.conn, fmt.Sprintf("rank %d has already joined", n.rank))
+		case arrived := <-arrivals:
+			if conns[arrived.rank] != nil {
+				refuse(arrived.conn, fmt.Sprintf("rank %d has already joined", arrived.rank))
 				continue
 			}
-			if err := accept(n.conn); err != nil {
-				n.conn.Close()
+			if err := sendAccept(arrived.conn); err != nil {
+				arrived.conn.Close()
 				continue
 			}
-			conns[n.rank] = n.conn
+			conns[arrived.rank] = arrived.conn
 			missing--
 		case <-ctx.Done():
 			closeAll(conns)
@@ -113,7 +112,8 @@ func acceptRanks(ctx context.Context, cfg Config) ([]net.Conn, error) {
 	return conns, nil
 }
 
-// acceptAll performs a handshake with every client, with at most twice the world size in progress.
+// acceptAll reads the hello of every client, and passes the valid ones to arrivals. It limits the concurrent
+// handshakes to twice the world size.
 func acceptAll(ctx context.Context, listener net.Listener, cfg Config, arrivals chan<- arrival) {
 	slots := make(chan struct{}, 2*cfg.World)
 	for {
@@ -148,7 +148,7 @@ func readHello(conn net.Conn, cfg Config) (rank int, reason string) {
 	if err := conn.SetReadDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return 0, err.Error()
 	}
-	f, err := readFrame(conn, maxHello)
+	f, err := readFrame(conn, maxHelloBytes)
 	if err != nil {
 		return 0, "no hello: " + err.Error()
 	}
@@ -170,7 +170,8 @@ func readHello(conn net.Conn, cfg Config) (rank int, reason string) {
 	return h.Rank, ""
 }
 
-func accept(conn net.Conn) error {
+// sendAccept tells a rank that it has joined, and clears the connection's deadlines.
+func sendAccept(conn net.Conn) error {
 	if err := conn.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return err
 	}
@@ -248,7 +249,7 @@ func sendHello(conn net.Conn, cfg Config) error {
 	if err := writeFrame(conn, frame{kind: kindHello, payload: payload}); err != nil {
 		return fmt.Errorf("send the hello: %w", err)
 	}
-	f, err := readFrame(conn, maxHello)
+	f, err := readFrame(conn, maxHelloBytes)
 	if err != nil {
 		return fmt.Errorf("wait for rank 0's answer: %w", err)
 	}

@@ -13,37 +13,38 @@ import (
 type kind byte
 
 const (
-	kindHello  kind = 1 + iota // handshake, JSON
+	kindHello  kind = 1 + iota // starts the handshake; the payload is a hello in JSON
 	kindAccept                 // rank 0 accepts the hello
-	kindRefuse                 // rank 0 refuses the hello, with the reason
+	kindRefuse                 // rank 0 refuses the hello; the payload is the reason
 	kindData                   // a rank's block, or rank 0's response
-	kindLost                   // the group is aborted, with the reason
-	kindBye                    // this rank leaves cleanly
+	kindLost                   // the group is aborted; the payload is the reason
+	kindBye                    // the sender leaves cleanly
 )
 
 const (
 	headerSize = 9
 
-	// maxPayload limits a block. The largest blocks are one rank's video frames, gathered at the end of a run.
-	maxPayload = 256 << 20
+	// maxPayloadBytes limits a block. The largest blocks are one rank's video frames, gathered at the end of a run.
+	maxPayloadBytes = 256 << 20
 
-	// maxHello limits the payloads that are read before the peer is identified.
-	maxHello = 4 << 10
+	// maxHelloBytes limits the payloads that are read before the peer is identified.
+	maxHelloBytes = 4 << 10
 )
 
+// frame is one message on a connection. It is unrelated to the frames of a video.
 type frame struct {
-	kind    kind
-	number  uint32
-	payload []byte
+	kind      kind
+	operation uint32
+	payload   []byte
 }
 
 func writeFrame(w io.Writer, f frame) error {
-	if len(f.payload) > maxPayload {
-		return fmt.Errorf("a block of %d bytes is larger than %d", len(f.payload), maxPayload)
+	if len(f.payload) > maxPayloadBytes {
+		return fmt.Errorf("a block of %d bytes is larger than %d", len(f.payload), maxPayloadBytes)
 	}
 	buf := make([]byte, headerSize, headerSize+len(f.payload))
 	buf[0] = byte(f.kind)
-	binary.BigEndian.PutUint32(buf[1:], f.number)
+	binary.BigEndian.PutUint32(buf[1:], f.operation)
 	binary.BigEndian.PutUint32(buf[5:], uint32(len(f.payload)))
 	_, err := w.Write(append(buf, f.payload...))
 	return err
@@ -54,7 +55,7 @@ func readFrame(r io.Reader, limit uint32) (frame, error) {
 	if _, err := io.ReadFull(r, header[:]); err != nil {
 		return frame{}, err
 	}
-	f := frame{kind: kind(header[0]), number: binary.BigEndian.Uint32(header[1:])}
+	f := frame{kind: kind(header[0]), operation: binary.BigEndian.Uint32(header[1:])}
 	n := binary.BigEndian.Uint32(header[5:])
 	if n > limit || f.kind < kindHello || f.kind > kindBye {
 		return frame{}, fmt.Errorf("invalid frame: kind %d, %d bytes", f.kind, n)

@@ -2,7 +2,7 @@ package bank
 
 import "fmt"
 
-// The attributes of a clip. The zero value of each is a valid choice.
+// These types are the attributes of a clip. The zero value of each is a valid choice.
 type (
 	Shape  int
 	Color  int
@@ -120,11 +120,11 @@ func (c Clip) String() string {
 	return fmt.Sprintf("%s %s, %s, %s %s by %s, variant %d", c.Color, c.Shape, c.Motion, c.Tint, c.Scene, c.Light, c.Variant)
 }
 
-func (c Clip) leftward() bool { return c.Variant&1 != 0 }
-func (c Clip) small() bool    { return c.Variant&2 != 0 }
-func (c Clip) weather() int   { return c.Variant >> 2 & 1 }
+func (c Clip) movesLeft() bool { return c.Variant&1 != 0 }
+func (c Clip) isSmall() bool   { return c.Variant&2 != 0 }
+func (c Clip) weather() int    { return c.Variant >> 2 & 1 }
 
-// The usual motions and scenes of each shape, which apply if the prompt names none.
+// These tables hold the usual motions and scenes of each shape. They are preferred if the prompt names no motion or no scene.
 var (
 	usualMotions = [shapeCount][]Motion{
 		Ball: {Bounce, Roll}, Box: {Spin, Bounce}, Triangle: {Spin, Orbit}, Star: {Spin, Orbit}, Heart: {Rise, Spin}, Ring: {Roll, Spin},

@@ -27,6 +27,7 @@ var linear = func() (table [256]float64) {
 	return table
 }()
 
+// inks holds the RGB value with which each Color is painted.
 var inks = [colorCount]rgb{
 	Red: hex(0xd8201c), Orange: hex(0xf07a12), Yellow: hex(0xf6c915), Green: hex(0x2f9e3a), Teal: hex(0x18a9a0), Blue: hex(0x2455d6),
 	Purple: hex(0x7c34c0), Pink: hex(0xf06a9b), White: hex(0xf2f2ee), Grey: hex(0x8a8f96), Brown: hex(0x7a4a25), Black: hex(0x1c1c20),
@@ -85,5 +86,5 @@ func cloudNoise(x, y float64, octaves int, salt uint64) float64 {
 	return sum / total
 }
 
-// spread returns a pseudorandom number in [-1, 1) for each i, to jitter objects in a row.
-func spread(i int, salt uint64) float64 { return 2*lattice(i, 0, salt) - 1 }
+// jitter returns a pseudorandom number in [-1, 1) for each i. It makes a row of objects look irregular.
+func jitter(i int, salt uint64) float64 { return 2*lattice(i, 0, salt) - 1 }

@@ -5,14 +5,14 @@ import (
 	"slices"
 )
 
-// ColorsOf returns the dominant colors of a frame in the format of Draw. A color counts more the larger its area and
-// the more saturated it is.
+// ColorsOf returns the dominant colors of a frame in the format of Draw. A color's weight grows with its area and its
+// saturation.
 func ColorsOf(frame []float32) []Color {
 	var weights [colorCount]float64
 	for pixel := range slices.Chunk(frame, Channels) {
 		c := perceptual(rgb{float64(pixel[0]), float64(pixel[1]), float64(pixel[2])})
 		vivid := max(c.r, c.g, c.b) - min(c.r, c.g, c.b)
-		weights[nearest(c)] += 0.001 + vivid*vivid
+		weights[nearestColor(c)] += 0.001 + vivid*vivid
 	}
 	var dominant []Color
 	for c, weight := range weights {
@@ -28,7 +28,8 @@ func perceptual(c rgb) rgb {
 	return rgb{math.Sqrt(clamp01(c.r)), math.Sqrt(clamp01(c.g)), math.Sqrt(clamp01(c.b))}
 }
 
-func nearest(c rgb) Color {
+// nearestColor returns the Color that is closest to c, which must be on the perceptual scale.
+func nearestColor(c rgb) Color {
 	best := Color(0)
 	least := math.Inf(1)
 	for ink := range inks {

@@ -21,18 +21,18 @@ const (
 // Weighted is a clip with its share of the prior.
 type Weighted struct {
 	Clip
-	LogPrior float64 // the shares of one Select sum to 1
+	LogPrior float64 // the log of the share; the shares that one Select returns sum to 1
 }
 
 // Select returns the n clips with the largest prior, largest first. The order of clips with equal prior depends only
 // on the seed, so a vague prompt draws on a different part of the bank for each seed.
 func (q Query) Select(seed uint64, n int) []Weighted {
 	n = max(1, min(n, MaxClips))
-	var best []candidate // the best so far, sorted
+	var best []candidate // the best candidates so far, sorted
 	looks := q.looks()
 	for _, theme := range q.themes() {
 		for _, look := range looks {
-			w := theme.with(look)
+			w := theme.withLook(look)
 			if len(best) == n && w.LogPrior < best[n-1].LogPrior {
 				continue
 			}
@@ -62,19 +62,20 @@ func (q Query) Select(seed uint64, n int) []Weighted {
 // candidate is a clip with a random key that breaks ties between equal priors.
 type candidate struct {
 	Weighted
-	draw uint64
+	tieBreaker uint64
 }
 
-// compareCandidates orders candidates by descending prior, and then by ascending draw.
+// compareCandidates orders candidates by descending prior, and then by ascending tieBreaker.
 func compareCandidates(a, b candidate) int {
-	return cmp.Or(cmp.Compare(b.LogPrior, a.LogPrior), cmp.Compare(a.draw, b.draw), cmp.Compare(a.key(), b.key()))
+	return cmp.Or(cmp.Compare(b.LogPrior, a.LogPrior), cmp.Compare(a.tieBreaker, b.tieBreaker), cmp.Compare(a.key(), b.key()))
 }
 
-// A clip's log prior is the sum of those of its theme and its look. The bank consists of all such pairs, and is too
-// large to list in memory on every rank of every gang.
+// A theme is a clip's shape, motion and scene. A look is its color, light, tint and variant. A clip's log prior is
+// the sum of those of its theme and its look. The bank consists of all such pairs, and is too large to list in memory
+// on every rank of every gang.
 
-// with combines a theme and a look into a clip.
-func (theme Weighted) with(look Weighted) Weighted {
+// withLook combines a theme and a look into a clip.
+func (theme Weighted) withLook(look Weighted) Weighted {
 	look.Shape = theme.Shape
 	look.Motion = theme.Motion
 	look.Scene = theme.Scene
@@ -88,9 +89,9 @@ func (q Query) themes() []Weighted {
 	for c := (Clip{}); c.Shape < shapeCount; c.Shape++ {
 		shape := penalty(q.Shapes, c.Shape)
 		for c.Motion = 0; c.Motion < motionCount; c.Motion++ {
-			motion := penaltyOr(q.Motions, c.Motion, usualMotions[c.Shape])
+			motion := penaltyWithUsual(q.Motions, c.Motion, usualMotions[c.Shape])
 			for c.Scene = 0; c.Scene < sceneCount; c.Scene++ {
-				scene := penaltyOr(q.Scenes, c.Scene, usualScenes[c.Shape])
+				scene := penaltyWithUsual(q.Scenes, c.Scene, usualScenes[c.Shape])
 				all = append(all, Weighted{c, -(shape + motion + scene)})
 			}
 		}
@@ -115,7 +116,7 @@ func (q Query) looks() []Weighted {
 	}
 	var all []Weighted
 	for c := (Clip{}); c.Color < colorCount; c.Color++ {
-		color := penaltyOr(q.Colors, c.Color, q.ImageColors)
+		color := penaltyWithUsual(q.Colors, c.Color, q.ImageColors)
 		for _, c.Light = range lights {
 			light := penalty(q.Lights, c.Light)
 			for _, c.Tint = range tints {
@@ -129,8 +130,8 @@ func (q Query) looks() []Weighted {
 	return all
 }
 
-// penalty returns the log penalty of a value. It is 0 if the value is wanted, or if no value is wanted and this one
-// is not avoided.
+// penalty returns the log penalty of an attribute's value. It is 0 if the prompt asks for the value. It is also 0 if
+// the prompt asks for no value of the attribute, and the negative prompt does not name this one.
 func penalty[T comparable](wants map[T]float64, value T) float64 {
 	if wants[value] < 0 {
 		return mismatchPenalty
@@ -141,7 +142,8 @@ func penalty[T comparable](wants map[T]float64, value T) float64 {
 	return mismatchPenalty
 }
 
-func penaltyOr[T comparable](wants map[T]float64, value T, usual []T) float64 {
+// penaltyWithUsual is like penalty, but if the prompt asks for no value, it mildly penalizes those that are not in usual.
+func penaltyWithUsual[T comparable](wants map[T]float64, value T, usual []T) float64 {
 	p := penalty(wants, value)
 	if p == 0 && !anyWanted(wants) && len(usual) > 0 && !slices.Contains(usual, value) {
 		return unusualPenalty

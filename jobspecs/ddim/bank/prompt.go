@@ -21,9 +21,9 @@ type Query struct {
 	// ImageColors holds the dominant colors of the input image. They are preferred if the prompt names no color.
 	ImageColors []Color
 
-	// starry is set if the prompt has the word "stars", which is a shape in "two stars spin", but means night in "a
-	// boat under the stars".
-	starry bool
+	// mentionsStars is set if the prompt has the word "stars". That word is a shape in "two stars spin", but means
+	// night in "a boat under the stars".
+	mentionsStars bool
 
 	// Unknown lists the words that are neither in the vocabulary nor fillers, in order and without duplicates.
 	Unknown []string
@@ -38,8 +38,8 @@ type meaning struct {
 	light  *Light
 }
 
-// reach is how many words may stand between a color and the noun that it modifies ("a red and shiny ball").
-const reach = 2
+// maxColorGap is how many words may stand between a color and the noun that it modifies ("a red and shiny ball").
+const maxColorGap = 2
 
 // Parse reads a prompt and a negative prompt. A color applies to the noun that closely follows it: to the shape, or
 // to the scene as its tint. A color without such a noun applies to the shape.
@@ -50,7 +50,7 @@ func Parse(prompt, negative string) Query {
 	}
 	q.read(prompt, +1)
 	q.read(negative, -1)
-	q.settleStars()
+	q.resolveStars()
 	return q
 }
 
@@ -62,13 +62,13 @@ func HasKnownWord(text string) bool {
 	})
 }
 
-// settleStars treats "stars" as scenery if the prompt names another shape.
-func (q *Query) settleStars() {
+// resolveStars treats "stars" as scenery if the prompt names another shape.
+func (q *Query) resolveStars() {
 	others := len(q.Shapes)
 	if q.Shapes[Star] > 0 {
 		others--
 	}
-	if !q.starry || q.Shapes[Star] <= 0 || others == 0 {
+	if !q.mentionsStars || q.Shapes[Star] <= 0 || others == 0 {
 		return
 	}
 	delete(q.Shapes, Star)
@@ -79,10 +79,11 @@ func (q *Query) settleStars() {
 	}
 }
 
+// read adds the words of a text to the query. sign is +1 for the prompt, and -1 for the negative prompt.
 func (q *Query) read(text string, sign float64) {
-	var color *Color // seen, not yet bound to a noun
-	age := 0
-	bind := func() {
+	var color *Color // the last color word, until it is bound to a noun
+	wordsSinceColor := 0
+	bindColorToShape := func() {
 		if color != nil {
 			q.Colors[*color] += sign
 			color = nil
@@ -90,14 +91,14 @@ func (q *Query) read(text string, sign float64) {
 	}
 	for _, word := range words(text) {
 		if word == clauseEnd {
-			bind()
+			bindColorToShape()
 			continue
 		}
-		q.starry = q.starry || word == "stars" && sign > 0
+		q.mentionsStars = q.mentionsStars || word == "stars" && sign > 0
 		m, known := lookup(word)
-		age++
-		if age > reach+1 {
-			bind()
+		wordsSinceColor++
+		if wordsSinceColor > maxColorGap+1 {
+			bindColorToShape()
 		}
 		switch {
 		case !known:
@@ -105,12 +106,12 @@ func (q *Query) read(text string, sign float64) {
 				q.Unknown = append(q.Unknown, word)
 			}
 		case m.color != nil:
-			bind()
+			bindColorToShape()
 			color = m.color
-			age = 0
+			wordsSinceColor = 0
 		case m.shape != nil:
 			q.Shapes[*m.shape] += sign
-			bind()
+			bindColorToShape()
 		case m.scene != nil:
 			q.Scenes[*m.scene] += sign
 			if color != nil {
@@ -125,12 +126,13 @@ func (q *Query) read(text string, sign float64) {
 			q.Lights[*m.light] += sign
 		}
 	}
-	bind()
+	bindColorToShape()
 }
 
 // clauseEnd represents punctuation in the output of words. A color does not apply across it.
 const clauseEnd = "."
 
+// words splits a text into lowercase words, with clauseEnd in place of punctuation.
 func words(text string) []string {
 	if len(text) > MaxPrompt {
 		text = text[:MaxPrompt]
@@ -157,6 +159,7 @@ func lookup(word string) (meaning, bool) {
 	return meaning{}, false
 }
 
+// stems returns the word itself, followed by its possible stems.
 func stems(word string) []string {
 	out := []string{word}
 	for _, e := range []struct{ ending, instead string }{
@@ -167,7 +170,7 @@ func stems(word string) []string {
 			continue
 		}
 		out = append(out, stem+e.instead)
-		if n := len(stem); n > 2 && stem[n-1] == stem[n-2] { // spinning, spin
+		if n := len(stem); n > 2 && stem[n-1] == stem[n-2] { // a doubled consonant, as in "spinning"
 			out = append(out, stem[:n-1])
 		}
 	}

@@ -6,10 +6,10 @@ import (
 	"testing"
 )
 
-func TestPromptsChooseTheirClips(t *testing.T) {
+func TestSelect_PicksTheClipThatThePromptDescribes(t *testing.T) {
 	for _, c := range []struct {
 		prompt, negative string
-		want             Clip // except for the variant
+		want             Clip // the variant is not compared
 	}{
 		{"a red ball bounces over a blue sea", "", Clip{Shape: Ball, Color: Red, Motion: Bounce, Scene: Sea}},
 		{"Two yellow stars spinning in space!", "", Clip{Shape: Star, Color: Yellow, Motion: Spin, Scene: Space}},
@@ -27,11 +27,11 @@ func TestPromptsChooseTheirClips(t *testing.T) {
 		q := Parse(c.prompt, c.negative)
 		got := q.Select(7, 1)[0].Clip
 		got.Variant = 0
-		if c.negative == "day" && got.Light != Day { // any other light is correct
+		if c.negative == "day" && got.Light != Day { // any light other than day is correct
 			got.Light = c.want.Light
 		}
 		if got != c.want {
-			t.Errorf("%q, not %q: got %v, want %v", c.prompt, c.negative, got, c.want)
+			t.Errorf("prompt %q, negative prompt %q: got %v, want %v", c.prompt, c.negative, got, c.want)
 		}
 		if len(q.Unknown) > 0 {
 			t.Errorf("%q: unknown words %q", c.prompt, q.Unknown)
@@ -43,12 +43,12 @@ func TestSelect_AvoidsTheNegativePrompt(t *testing.T) {
 	q := Parse("a ball", "red, sea")
 	for _, w := range q.Select(3, MaxClips) {
 		if w.Color == Red || w.Scene == Sea || w.Shape != Ball {
-			t.Errorf("%v was picked against the prompt", w.Clip)
+			t.Errorf("Select picked %v, which contradicts the prompts", w.Clip)
 		}
 	}
 }
 
-// The input image's colors count if the prompt names none.
+// The input image's colors are preferred only if the prompt names no color.
 func TestSelect_PrefersTheImagesColors(t *testing.T) {
 	blue, grey := inks[Blue], inks[Grey]
 	var picture []float32
@@ -63,11 +63,11 @@ func TestSelect_PrefersTheImagesColors(t *testing.T) {
 		q := Parse(prompt, "")
 		q.ImageColors = ColorsOf(picture)
 		if got := q.Select(7, 1)[0].Clip; got.Color != want || got.Shape != Ball {
-			t.Errorf("%s, after a picture in %v: %v", prompt, q.ImageColors, got)
+			t.Errorf("prompt %s with the image colors %v: Select picked %v", prompt, q.ImageColors, got)
 		}
 	}
 	if all := ColorsOf(picture[90:]); !slices.Equal(all, []Color{Grey}) {
-		t.Errorf("a grey picture is %v", all)
+		t.Errorf("the colors of a grey image are %v, want only grey", all)
 	}
 }
 
@@ -85,21 +85,21 @@ func TestParse_ListsUnknownWordsAndKeepsThePriorBroad(t *testing.T) {
 		}
 	}
 	if len(scenes) < 4 || len(shapes) < 6 {
-		t.Errorf("a prompt without meaning draws on %d scenes and %d shapes only", len(scenes), len(shapes))
+		t.Errorf("a prompt of unknown words selects only %d scenes and %d shapes, want at least 4 and 6", len(scenes), len(shapes))
 	}
 }
 
-func TestSelectIsADistributionAndDeterministic(t *testing.T) {
+func TestSelect_ReturnsADeterministicDistribution(t *testing.T) {
 	q := Parse("a red ball bounces over a blue sea", "")
 	first := q.Select(7, 24)
 	if !slices.Equal(first, q.Select(7, 24)) {
-		t.Error("two calls differ")
+		t.Error("two calls of Select with the same seed differ")
 	}
 	total := 0.0
 	wanted := 0.0
 	for i, w := range first {
 		if i > 0 && w.LogPrior > first[i-1].LogPrior {
-			t.Errorf("clip %d has more prior than the one before", i)
+			t.Errorf("clip %d has a larger prior than the clip before it", i)
 		}
 		p := math.Exp(w.LogPrior)
 		total += p
@@ -108,20 +108,21 @@ func TestSelectIsADistributionAndDeterministic(t *testing.T) {
 		}
 	}
 	if math.Abs(total-1) > 1e-12 || wanted < 0.99 {
-		t.Errorf("the prior sums to %v, of which %v for what was asked", total, wanted)
+		t.Errorf("the priors sum to %v, and those of matching clips to %v; want 1, and at least 0.99", total, wanted)
 	}
 }
 
-// A word with two meanings panics when the vocabulary is built, but a word that stemming hides would go unnoticed.
-func TestEveryWordOfTheVocabularyIsFound(t *testing.T) {
+// A word with two meanings causes a panic when the vocabulary is built. A word that lookup cannot find because of
+// stemming would go unnoticed without this test.
+func TestLookup_FindsEveryWordOfTheVocabulary(t *testing.T) {
 	for word, want := range vocabulary {
 		if got, ok := lookup(word); !ok || got != want {
-			t.Errorf("%q is not found", word)
+			t.Errorf("lookup(%q) does not return the word's meaning", word)
 		}
 	}
 	for _, word := range []string{"balls", "ponies", "bouncing", "bounced", "spinning", "bounces", "gliding", "bluish", "buildings"} {
 		if _, ok := lookup(word); ok == (word == "ponies") {
-			t.Errorf("%q: found %v", word, ok)
+			t.Errorf("lookup(%q) reports found = %v, want the opposite", word, ok)
 		}
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// region returns the mean color of a part of a frame, given in fractions of its width and height.
-func region(frame []float32, x0, y0, x1, y1 float64) (r, g, b float64) {
+// meanColor returns the mean color of a part of a frame, given in fractions of its width and height.
+func meanColor(frame []float32, x0, y0, x1, y1 float64) (r, g, b float64) {
 	n := 0.0
 	for y := int(y0 * Height); y < int(y1*Height); y++ {
 		for x := int(x0 * Width); x < int(x1*Width); x++ {
@@ -33,15 +33,15 @@ func redCentroid(frame []float32, rows int) (x, y float64, n int) {
 	return x / float64(n), y / float64(n), n
 }
 
-func TestARedBallOverABlueSeaLooksLikeIt(t *testing.T) {
+func TestDraw_ShowsARedBallBouncingOverABlueSea(t *testing.T) {
 	const frames = 24
 	var xs, ys []float64
 	for f := range frames {
 		frame := NewRenderer(f, frames).Draw(Clip{})
-		if r, _, b := region(frame, 0, 0.55, 1, 0.75); b < 1.5*r {
+		if r, _, b := meanColor(frame, 0, 0.55, 1, 0.75); b < 1.5*r {
 			t.Fatalf("frame %d: the sea is not blue (red %.2f, blue %.2f)", f, r, b)
 		}
-		x, y, n := redCentroid(frame, int(ground*Height)) // above the mirror image
+		x, y, n := redCentroid(frame, int(ground*Height)) // ignore the reflection in the water
 		if n < 200 {
 			t.Fatalf("frame %d: only %d red pixels", f, n)
 		}
@@ -67,22 +67,22 @@ func TestDraw_EveryAttributeChangesTheFrame(t *testing.T) {
 	base := Clip{Shape: Box, Color: Green, Motion: Drift, Scene: Meadow}
 	var clips []Clip
 	for v := range shapeCount {
-		clips = append(clips, with(base, func(c *Clip) { c.Shape = v }))
+		clips = append(clips, changedClip(base, func(c *Clip) { c.Shape = v }))
 	}
 	for v := range colorCount {
-		clips = append(clips, with(base, func(c *Clip) { c.Color = v }), with(base, func(c *Clip) { c.Tint = TintOf(v) }))
+		clips = append(clips, changedClip(base, func(c *Clip) { c.Color = v }), changedClip(base, func(c *Clip) { c.Tint = TintOf(v) }))
 	}
 	for v := range motionCount {
-		clips = append(clips, with(base, func(c *Clip) { c.Motion = v }))
+		clips = append(clips, changedClip(base, func(c *Clip) { c.Motion = v }))
 	}
 	for v := range sceneCount {
-		clips = append(clips, with(base, func(c *Clip) { c.Scene = v }))
+		clips = append(clips, changedClip(base, func(c *Clip) { c.Scene = v }))
 	}
 	for v := range lightCount {
-		clips = append(clips, with(base, func(c *Clip) { c.Light = v }))
+		clips = append(clips, changedClip(base, func(c *Clip) { c.Light = v }))
 	}
 	for v := range variantCount {
-		clips = append(clips, with(base, func(c *Clip) { c.Variant = v }))
+		clips = append(clips, changedClip(base, func(c *Clip) { c.Variant = v }))
 	}
 	r := NewRenderer(5, 16)
 	seen := map[Clip][]float32{}
@@ -99,24 +99,24 @@ func TestDraw_EveryAttributeChangesTheFrame(t *testing.T) {
 		}
 		for d, other := range seen {
 			if c != d && slices.Equal(frame, other) {
-				t.Errorf("%v looks like %v", c, d)
+				t.Errorf("the clips %v and %v have identical frames", c, d)
 			}
 		}
 	}
 }
 
-func with(c Clip, change func(*Clip)) Clip {
+func changedClip(c Clip, change func(*Clip)) Clip {
 	change(&c)
 	return c
 }
 
 // A renderer that shares backdrops draws what a fresh one draws.
-func TestSharedBackdropsChangeNothing(t *testing.T) {
+func TestDraw_CachedBackdropsDoNotChangeTheFrame(t *testing.T) {
 	shared := NewRenderer(3, 16)
 	for v := range variantCount {
 		c := Clip{Shape: Boat, Motion: Drift, Scene: Sea, Variant: v}
 		if !slices.Equal(shared.Draw(c), NewRenderer(3, 16).Draw(c)) {
-			t.Errorf("variant %d differs", v)
+			t.Errorf("variant %d: a reused renderer and a fresh one draw different frames", v)
 		}
 	}
 }

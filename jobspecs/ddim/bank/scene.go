@@ -56,7 +56,7 @@ func (s *stage) slope(x, y float64) float64 {
 	sum += 0.30 * math.Sin(turn*(1.7*w-0.8*u+3*s.t)+1.3)
 	sum += 0.22 * math.Sin(turn*(2.6*w+1.9*u+4*s.t)+4.1)
 	sum += 0.34 * (2*valueNoise(3.1*u+1.5*s.t, 5.2*w+3*s.t, 31) - 1)
-	return sum * ramp(9, 1.2, depth) // far waves are smaller than a pixel
+	return sum * ramp(9, 1.2, depth) // fade out distant waves, which are smaller than a pixel
 }
 
 func (s *stage) water(x, y float64) rgb {
@@ -69,7 +69,7 @@ func (s *stage) water(x, y float64) rgb {
 	c := blend(body, mirror, clamp01(fresnel))
 	crest := ramp(0.72, 1.0, slope) * ramp(0.02, 0.2, near) * ramp(1.0, 0.5, near)
 	c = blend(c, s.lit(rgb{1, 1, 1}, 0.9), 0.5*crest)
-	if s.disc > 0 { // the sun's reflection
+	if s.discRadius > 0 { // the sun's reflection
 		width := 0.05 + 0.16*near
 		across := (x - s.sunX) / width
 		road := math.Exp(-across*across) * ramp(0.05, 0.75, slope+0.35*(1-near))
@@ -129,7 +129,7 @@ func (s *stage) conifers(x, y float64, layer int) float64 {
 	cover := 0.0
 	for i := int(math.Floor(x/spacing)) - 1; i <= int(math.Floor(x/spacing))+1; i++ {
 		salt := s.salt + uint64(62+layer)
-		middle := (float64(i) + 0.5 + 0.35*spread(i, salt)) * spacing
+		middle := (float64(i) + 0.5 + 0.35*jitter(i, salt)) * spacing
 		height := spacing * (2.5 + 1.1*lattice(i, 1, salt))
 		up := (foot - y) / height
 		if up < -0.1 || up > 1 {
@@ -172,7 +172,7 @@ func (s *stage) buildings(c rgb, x, y float64, layer int) rgb {
 	salt := s.salt + uint64(83+layer)
 	i := int(math.Floor(x/width + 0.37*float64(layer)))
 	left := (float64(i) - 0.37*float64(layer)) * width
-	top := []float64{0.26, 0.38, 0.50}[layer] + 0.13*spread(i, salt)
+	top := []float64{0.26, 0.38, 0.50}[layer] + 0.13*jitter(i, salt)
 	inside := ramp(top-s.pixel, top+s.pixel, y) * ramp(0, s.pixel, x-left) * ramp(0, s.pixel, left+0.94*width-x)
 	if inside == 0 {
 		return c

@@ -10,7 +10,7 @@ type surface struct {
 	gloss float64 // strength of the highlight
 }
 
-// brush holds the arguments of the shape functions, other than the point.
+// brush holds the arguments that all shape functions take besides the point.
 type brush struct {
 	ink   rgb
 	flap  float64
@@ -112,13 +112,14 @@ func drawBoat(x, y float64, b brush) surface {
 	hull := surface{d: math.Max(math.Max(y-hullTop-0.10*x*x, keel-y), math.Abs(x)-half) * 0.9, ink: b.ink, bevel: 0.25, gloss: 0.3}
 	line := surface{d: math.Max(math.Abs(y-hullTop+0.13)-0.035, hull.d), ink: cream, bevel: 0.1}
 	mast := surface{d: roundedBox(x-0.02, y-0.28, 0.035, 0.72, 0.02), ink: wood, bevel: 0.05}
-	main := surface{d: halfPlanes(x, y, 0.07, -0.26, 0.88), ink: cream, bevel: 0.3, gloss: 0.1}
-	jib := surface{d: halfPlanes(-x, y, 0.06, -0.26, 0.62), ink: blend(b.ink, cream, 0.35), bevel: 0.3, gloss: 0.1}
+	main := surface{d: sailDistance(x, y, 0.07, -0.26, 0.88), ink: cream, bevel: 0.3, gloss: 0.1}
+	jib := surface{d: sailDistance(-x, y, 0.06, -0.26, 0.62), ink: blend(b.ink, cream, 0.35), bevel: 0.3, gloss: 0.1}
 	return b.over(b.over(b.over(b.over(mast, jib), main), hull), line)
 }
 
-// halfPlanes is a sail: a right triangle with its upright edge at x = left and its foot at y = foot.
-func halfPlanes(x, y, left, foot, top float64) float64 {
+// sailDistance is the distance to the outline of a sail. The sail is a right triangle with its upright edge at x =
+// left and its foot at y = foot.
+func sailDistance(x, y, left, foot, top float64) float64 {
 	slope := (x-left)*0.86 + (y-top)*0.5
 	return math.Max(math.Max(left-x, foot-y), slope)
 }
@@ -138,7 +139,8 @@ func drawBird(x, y float64, b brush) surface {
 	return b.over(b.over(out, eye), near)
 }
 
-// wing is a blade from the shoulder at the origin, raised (beat 1) or lowered (-1).
+// wing is the distance to the outline of a wing whose shoulder is at the origin. beat is 1 for a raised wing, and -1
+// for a lowered one.
 func wing(x, y, beat float64) float64 {
 	length := 0.35 + 0.75*math.Abs(beat)
 	if beat < 0 {
@@ -203,8 +205,8 @@ func ellipse(x, y, a, b float64) float64 {
 	return k * (k - 1) / slope
 }
 
-// wedge is a triangle with its base on x = 0 and its tip at x = length > 0, or with its tip on x = 0 and its base at
-// x = -length. Its base is 2*half wide.
+// wedge is the distance to the outline of a triangle whose base is 2*half wide. If length is positive, the base is at
+// x = 0 and the tip at x = length. Otherwise, the tip is at x = 0 and the base at x = -length.
 func wedge(x, y, length, half float64) float64 {
 	at := 1 - x/length
 	if length < 0 {

@@ -64,7 +64,7 @@ var lightWords = [lightCount]string{
 	Night:  "night midnight moonlight moon moonlit dark nocturnal",
 }
 
-// fillers are words that say nothing about a clip, and so cause no warning.
+// fillers are words that say nothing about a clip. They are not listed in Query.Unknown.
 var fillers = wordSet(`a an the and or of on in at over under above below across through into onto from to with by for near beside
 	behind along off out is are was be being it its this that there very big small large little tiny huge one two some slowly
 	quickly gently softly fast slow smooth among video clip film movie scene shot view picture animation background shiny soft nice

@@ -2,8 +2,8 @@ package sampler
 
 import "math"
 
-// philox is Philox4x32-10 of Salmon et al. 2011, "Parallel random numbers: as easy as 1, 2, 3": four random words for each
-// counter and key, without any state.
+// philox is Philox4x32-10 of Salmon et al. 2011, "Parallel random numbers: as easy as 1, 2, 3". It returns four
+// random words for each counter and key, and needs no state.
 func philox(counter [4]uint32, key [2]uint32) [4]uint32 {
 	for range 10 {
 		p0 := uint64(0xD2511F53) * uint64(counter[0])
@@ -29,6 +29,7 @@ func gaussian(dst []float32, seed uint64, step, frame int) {
 	}
 }
 
+// boxMuller converts two uniform random words to two standard normal numbers.
 func boxMuller(u, v uint32) (a, b float32) {
 	radius := math.Sqrt(-2 * math.Log((float64(u)+0.5)/(1<<32)))
 	sin, cos := math.Sincos(float64(v) * (2 * math.Pi / (1 << 32)))

@@ -50,23 +50,23 @@ func SumInOrder(perFrame [][]float64) []float64 {
 
 // Sampler denoises one rank's frames, from pure noise to a clip.
 type Sampler struct {
-	Run    [32]byte // fingerprint, for State
+	Run    [32]byte // the run's fingerprint; see State.Run
 	Solver Solver
-	Eta    float64 // how much noise the SDE solver renews: 0 makes it deterministic, and 1 is usual
+	Eta    float64 // how much noise the SDE solver replaces in a step; 0 is deterministic, and 1 is usual
 	Seed   uint64
-	Sigmas []float64 // see Schedule
+	Sigmas []float64 // the noise scales, from Schedule
 
 	First    int           // index of this rank's first frame
-	LogPrior []float64     // of each clip
-	Clips    [][][]float32 // [frame of this rank][clip], linear RGB
+	LogPrior []float64     // the log of each clip's prior probability
+	Clips    [][][]float32 // frames in linear RGB, indexed by this rank's frame and then by clip
 
 	Reducer Reducer
 }
 
 // Outcome holds the intermediate values of a step.
 type Outcome struct {
-	Distances [][]float64 // [frame of this rank][clip], squared; this rank's input to the reduction
-	Total     []float64   // their sum over all frames: equal on all ranks
+	Distances [][]float64 // squared distances, by this rank's frame and then by clip; the input to the reduction
+	Total     []float64   // the sum of the distances over all frames, which is equal on all ranks
 	Weights   []float64   // the posterior of the clips, derived from Total
 }
 
@@ -79,7 +79,7 @@ type Digest [sha256.Size]byte
 // Digests returns, for each frame, a hash of everything that this rank computed in the step that produced the state.
 func (o Outcome) Digests(state *State) []Digest {
 	digests := make([]Digest, len(state.Latents))
-	eachFrame(len(digests), func(f int) {
+	forEachFrame(len(digests), func(f int) {
 		bits := appendNumbers(nil, o.Total)
 		bits = appendNumbers(bits, o.Distances[f])
 		bits = AppendFrame(bits, state.Latents[f])
@@ -134,17 +134,18 @@ func (s *Sampler) Step(ctx context.Context, state *State) (Outcome, error) {
 	if len(total) != len(s.LogPrior) {
 		return Outcome{}, fmt.Errorf("reduce the distances of step %d: got %d sums for %d clips", state.Step+1, len(total), len(s.LogPrior))
 	}
-	return s.complete(state, distances, total), nil
+	return s.finishStep(state, distances, total), nil
 }
 
 // Repeat is like Step, for a step whose reduced sum is already known.
 func (s *Sampler) Repeat(state *State, total []float64) Outcome {
-	return s.complete(state, s.distances(state), total)
+	return s.finishStep(state, s.distances(state), total)
 }
 
+// distances returns the squared distance from each of this rank's latents to the same frame of each clip.
 func (s *Sampler) distances(state *State) [][]float64 {
 	distances := make([][]float64, len(state.Latents))
-	eachFrame(len(distances), func(f int) {
+	forEachFrame(len(distances), func(f int) {
 		row := make([]float64, len(s.Clips[f]))
 		for k, clip := range s.Clips[f] {
 			row[k] = squaredDistance(state.Latents[f], clip)
@@ -154,11 +155,12 @@ func (s *Sampler) distances(state *State) [][]float64 {
 	return distances
 }
 
-func (s *Sampler) complete(state *State, distances [][]float64, total []float64) Outcome {
+// finishStep does the part of a step that follows the reduction. It updates the state in place.
+func (s *Sampler) finishStep(state *State, distances [][]float64, total []float64) Outcome {
 	weights := posterior(s.LogPrior, total, s.Sigmas[state.Step])
 	mix := s.coefficients(state.Step)
 	denoised := make([][]float32, len(state.Latents))
-	eachFrame(len(denoised), func(f int) {
+	forEachFrame(len(denoised), func(f int) {
 		denoised[f] = mean(weights, s.Clips[f])
 		var previous []float32
 		if state.Previous != nil {
@@ -171,8 +173,8 @@ func (s *Sampler) complete(state *State, distances [][]float64, total []float64)
 	return Outcome{Distances: distances, Total: total, Weights: weights}
 }
 
-// squaredDistance adds in an order that depends only on the length. It keeps four interleaved sums, which the
-// processor can compute in parallel.
+// squaredDistance returns the squared distance between two frames. It adds in an order that depends only on their
+// length. It keeps four interleaved sums, which the processor can compute in parallel.
 func squaredDistance(x, c []float32) float64 {
 	var s0, s1, s2, s3 float64 // an array would not stay in registers
 	c = c[:len(x)]
@@ -195,6 +197,7 @@ func squaredDistance(x, c []float32) float64 {
 	return (s0 + s1) + (s2 + s3)
 }
 
+// posterior returns each clip's probability, given its prior and its squared distance from the latents at noise scale sigma.
 func posterior(logPrior, distance []float64, sigma float64) []float64 {
 	w := make([]float64, len(logPrior))
 	top := math.Inf(-1)
@@ -255,8 +258,8 @@ func appendNumbers(out []byte, numbers []float64) []byte {
 	return out
 }
 
-// eachFrame calls work for 0 to n-1, in parallel on all processors. Frames are independent, so the order does not matter.
-func eachFrame(n int, work func(f int)) {
+// forEachFrame calls work for 0 to n-1, in parallel on all processors. Frames are independent, so the order does not matter.
+func forEachFrame(n int, work func(f int)) {
 	var group errgroup.Group
 	group.SetLimit(runtime.GOMAXPROCS(0))
 	for f := range n {

@@ -9,10 +9,10 @@ import (
 	"testing"
 )
 
-const values = 48
+const valuesPerFrame = 48
 
-// toy returns a sampler for small random clips.
-func toy(solver Solver, seed uint64, steps, clips, frames int) *Sampler {
+// newToySampler returns a sampler for small random clips.
+func newToySampler(solver Solver, seed uint64, steps, clips, frames int) *Sampler {
 	s := &Sampler{Run: [32]byte{1, byte(steps)}, Solver: solver, Eta: 1, Seed: seed, Sigmas: Schedule(steps), Reducer: Local{}}
 	for range clips {
 		s.LogPrior = append(s.LogPrior, -math.Log(float64(clips)))
@@ -20,7 +20,7 @@ func toy(solver Solver, seed uint64, steps, clips, frames int) *Sampler {
 	for f := range frames {
 		var row [][]float32
 		for k := range clips {
-			clip := make([]float32, values)
+			clip := make([]float32, valuesPerFrame)
 			gaussian(clip, uint64(k)+99, f, 0)
 			row = append(row, clip)
 		}
@@ -29,7 +29,8 @@ func toy(solver Solver, seed uint64, steps, clips, frames int) *Sampler {
 	return s
 }
 
-func complete(t *testing.T, s *Sampler, state *State) Outcome {
+// runToEnd runs the remaining steps, and returns the outcome of the last one.
+func runToEnd(t *testing.T, s *Sampler, state *State) Outcome {
 	t.Helper()
 	var last Outcome
 	for state.Step < len(s.Sigmas)-1 {
@@ -45,8 +46,8 @@ func complete(t *testing.T, s *Sampler, state *State) Outcome {
 	return last
 }
 
-// chosen returns the clip to which the latents have converged, or -1.
-func chosen(s *Sampler, state *State) int {
+// convergedClip returns the index of the clip to which the latents have converged, or -1.
+func convergedClip(s *Sampler, state *State) int {
 	for k := range s.LogPrior {
 		worst := 0.0
 		for f, x := range state.Latents {
@@ -61,7 +62,7 @@ func chosen(s *Sampler, state *State) int {
 	return -1
 }
 
-// Published vectors of Random123 (kat_vectors, philox4x32 10).
+// The cases are the published test vectors of Random123 (kat_vectors, philox4x32 10).
 func TestPhilox(t *testing.T) {
 	const all = math.MaxUint32
 	for _, c := range []struct {
@@ -98,47 +99,47 @@ func TestGaussianMoments(t *testing.T) {
 	}
 }
 
-func TestScheduleFallsToZero(t *testing.T) {
+func TestSchedule_DecreasesToZero(t *testing.T) {
 	for _, steps := range []int{1, 2, 30} {
 		s := Schedule(steps)
 		if len(s) != steps+1 || s[0] != maxSigma && math.Abs(s[0]-maxSigma) > 1e-9 || s[steps] != 0 {
-			t.Errorf("%d steps: %v", steps, s)
+			t.Errorf("Schedule(%d) = %v, want one scale more than steps, from maxSigma to 0", steps, s)
 		}
 		for i := 1; i <= steps; i++ {
 			if s[i] >= s[i-1] {
-				t.Errorf("%d steps: does not fall at %d: %v", steps, i, s)
+				t.Errorf("Schedule(%d) does not decrease at index %d: %v", steps, i, s)
 			}
 		}
 	}
 }
 
-func TestConvergesToClipsByTheirPrior(t *testing.T) {
+func TestSampler_DrawsClipsInProportionToTheirPrior(t *testing.T) {
 	for _, solver := range []Solver{DPMpp2M, DPMpp2MSDE} {
 		const runs, clips = 300, 3
 		counts := make([]int, clips)
 		for seed := range uint64(runs) {
-			s := toy(solver, seed, 24, clips, 2)
+			s := newToySampler(solver, seed, 24, clips, 2)
 			s.LogPrior = []float64{math.Log(0.6), math.Log(0.3), math.Log(0.1)}
 			state := s.Start()
-			complete(t, s, state)
-			k := chosen(s, state)
+			runToEnd(t, s, state)
+			k := convergedClip(s, state)
 			if k < 0 {
-				t.Fatalf("%s, seed %d: the latents are no clip", solver, seed)
+				t.Fatalf("%s, seed %d: the latents did not converge on a clip", solver, seed)
 			}
 			counts[k]++
 		}
-		for k, p := range []float64{0.6, 0.3, 0.1} { // within four standard deviations
+		for k, p := range []float64{0.6, 0.3, 0.1} { // each count must be within four standard deviations
 			if diff := math.Abs(float64(counts[k]) - runs*p); diff > 4*math.Sqrt(runs*p*(1-p)) {
-				t.Errorf("%s: clip %d came %d times in %d runs, its prior is %v", solver, k, counts[k], runs, p)
+				t.Errorf("%s: clip %d was drawn %d times in %d runs, but its prior is %v", solver, k, counts[k], runs, p)
 			}
 		}
 	}
 }
 
-// One clip is a linear problem with the solution x(sigma) = c + sigma (x0 - c) / sigma0: the deterministic solver
-// must follow it.
-func TestFollowsTheExactSolution(t *testing.T) {
-	s := toy(DPMpp2M, 4, 12, 1, 1)
+// With one clip, the problem is linear, and has the solution x(sigma) = c + sigma (x0 - c) / sigma0. The
+// deterministic solver must follow it.
+func TestDeterministicSolver_FollowsTheExactSolution(t *testing.T) {
+	s := newToySampler(DPMpp2M, 4, 12, 1, 1)
 	state := s.Start()
 	start := slices.Clone(state.Latents[0])
 	for state.Step < 12 {
@@ -156,9 +157,10 @@ func TestFollowsTheExactSolution(t *testing.T) {
 	}
 }
 
-// With one clip, latents at sigma are spread around it by sigma: the stochastic solver must keep that.
-func TestStochasticSolverKeepsTheSpread(t *testing.T) {
-	s := toy(DPMpp2MSDE, 4, 20, 1, 60)
+// With one clip, the latents at noise scale sigma have a standard deviation of sigma around it. The stochastic solver
+// must preserve that.
+func TestStochasticSolver_PreservesTheVariance(t *testing.T) {
+	s := newToySampler(DPMpp2MSDE, 4, 20, 1, 60)
 	state := s.Start()
 	for state.Step < 19 {
 		if _, err := s.Step(t.Context(), state); err != nil {
@@ -171,15 +173,15 @@ func TestStochasticSolverKeepsTheSpread(t *testing.T) {
 				square += d * d
 			}
 		}
-		if spread := square / (60 * values); math.Abs(spread-1) > 0.12 {
+		if spread := square / (60 * valuesPerFrame); math.Abs(spread-1) > 0.12 {
 			t.Errorf("step %d: variance %v sigma^2, want 1", state.Step, spread)
 		}
 	}
 }
 
-func TestStochasticAndDeterministicDiffer(t *testing.T) {
+func TestSolvers_DifferUnlessEtaIsZero(t *testing.T) {
 	latents := func(solver Solver, eta float64) [][]float32 {
-		s := toy(solver, 11, 10, 4, 2)
+		s := newToySampler(solver, 11, 10, 4, 2)
 		s.Eta = eta
 		state := s.Start()
 		for range 5 {
@@ -190,7 +192,7 @@ func TestStochasticAndDeterministicDiffer(t *testing.T) {
 		return state.Latents
 	}
 	if reflect.DeepEqual(latents(DPMpp2M, 1), latents(DPMpp2MSDE, 1)) {
-		t.Error("the stochastic solver adds nothing")
+		t.Error("the stochastic and the deterministic solver give the same latents")
 	}
 	for i, x := range latents(DPMpp2MSDE, 0)[0] { // eta 0 equals the deterministic solver, except for rounding
 		if y := latents(DPMpp2M, 1)[0][i]; math.Abs(float64(x-y)) > 1e-3*(1+math.Abs(float64(x))) {
@@ -200,12 +202,12 @@ func TestStochasticAndDeterministicDiffer(t *testing.T) {
 }
 
 // Encoding, decoding and resuming at any step gives the same bits as an uninterrupted run.
-func TestResumeAtEveryStep(t *testing.T) {
+func TestState_ResumesExactlyAtEveryStep(t *testing.T) {
 	for _, solver := range []Solver{DPMpp2M, DPMpp2MSDE} {
 		const steps = 9
-		s := toy(solver, 3, steps, 5, 4)
-		whole := s.Start()
-		complete(t, s, whole)
+		s := newToySampler(solver, 3, steps, 5, 4)
+		uninterrupted := s.Start()
+		runToEnd(t, s, uninterrupted)
 		for stop := range steps + 1 {
 			state := s.Start()
 			for state.Step < stop {
@@ -213,26 +215,26 @@ func TestResumeAtEveryStep(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			back, err := DecodeState(state.Encode())
+			decoded, err := DecodeState(state.Encode())
 			if err != nil {
 				t.Fatal(err)
 			}
-			if !reflect.DeepEqual(back, state) { // the result would hide most differences
-				t.Errorf("%s, stopped after step %d: another state", solver, stop)
+			if !reflect.DeepEqual(decoded, state) { // comparing only the final result would hide most differences
+				t.Errorf("%s, stopped after step %d: the decoded state differs from the encoded one", solver, stop)
 			}
-			if err := s.Check(back); err != nil {
+			if err := s.Check(decoded); err != nil {
 				t.Fatal(err)
 			}
-			complete(t, s, back)
-			if !reflect.DeepEqual(back, whole) {
-				t.Errorf("%s, stopped after step %d: another result", solver, stop)
+			runToEnd(t, s, decoded)
+			if !reflect.DeepEqual(decoded, uninterrupted) {
+				t.Errorf("%s, stopped after step %d: the result differs from that of an uninterrupted run", solver, stop)
 			}
 		}
 	}
 }
 
-func TestHistoryMatters(t *testing.T) {
-	s := toy(DPMpp2M, 3, 9, 5, 2)
+func TestCheck_RejectsAStateWithoutHistory(t *testing.T) {
+	s := newToySampler(DPMpp2M, 3, 9, 5, 2)
 	state := s.Start()
 	for state.Step < 4 {
 		if _, err := s.Step(t.Context(), state); err != nil {
@@ -241,38 +243,38 @@ func TestHistoryMatters(t *testing.T) {
 	}
 	state.Previous = nil
 	if err := s.Check(state); !errors.Is(err, ErrState) || !strings.Contains(err.Error(), "history") {
-		t.Errorf("a state without history passed: %v", err)
+		t.Errorf("Check of a state without history returned %v, want ErrState", err)
 	}
 }
 
-func TestDecodeStateRefusesDamage(t *testing.T) {
-	s := toy(DPMpp2M, 3, 4, 2, 1)
+func TestDecodeState_RejectsCorruptData(t *testing.T) {
+	s := newToySampler(DPMpp2M, 3, 4, 2, 1)
 	state := s.Start()
 	if _, err := s.Step(t.Context(), state); err != nil {
 		t.Fatal(err)
 	}
 	data := state.Encode()
-	for n := range data { // cut anywhere, as by a crash in the middle of a write
+	for n := range data { // truncate at every length, as a crash during a write might
 		if _, err := DecodeState(data[:n]); !errors.Is(err, ErrState) {
-			t.Fatalf("the first %d bytes: %v", n, err)
+			t.Fatalf("decoding only the first %d bytes returned %v, want ErrState", n, err)
 		}
 	}
 	for i := range data {
 		bad := slices.Clone(data)
 		bad[i] ^= 0x10
 		if _, err := DecodeState(bad); !errors.Is(err, ErrState) {
-			t.Fatalf("byte %d changed: %v", i, err)
+			t.Fatalf("decoding with byte %d changed returned %v, want ErrState", i, err)
 		}
 	}
 	other := *s
 	other.Run[0]++
 	if err := other.Check(state); !errors.Is(err, ErrState) {
-		t.Errorf("a state of another run passed: %v", err)
+		t.Errorf("Check of another run's state returned %v, want ErrState", err)
 	}
 }
 
-func TestAssembleAcrossWorldSizes(t *testing.T) {
-	s := toy(DPMpp2M, 3, 4, 2, 6)
+func TestAssemble_ExtractsAnyRangeOfFrames(t *testing.T) {
+	s := newToySampler(DPMpp2M, 3, 4, 2, 6)
 	state := s.Start()
 	if _, err := s.Step(t.Context(), state); err != nil {
 		t.Fatal(err)
@@ -284,16 +286,16 @@ func TestAssembleAcrossWorldSizes(t *testing.T) {
 	for _, cut := range [][2]int{{0, 6}, {0, 1}, {1, 5}, {3, 6}} {
 		got, err := Assemble(shards, cut[0], cut[1]-cut[0])
 		if err != nil || !reflect.DeepEqual(got, part(cut[0], cut[1])) {
-			t.Errorf("frames %v: %v", cut, err)
+			t.Errorf("the assembled frames %v are wrong (error: %v)", cut, err)
 		}
 	}
 	stale := part(2, 4)
 	stale.Step++
 	for name, bad := range map[string][]*State{
-		"none": nil, "a gap": {shards[0], shards[1]}, "another step": {shards[0], shards[1], stale},
+		"no shards": nil, "missing frames": {shards[0], shards[1]}, "mixed steps": {shards[0], shards[1], stale},
 	} {
 		if _, err := Assemble(bad, 0, 6); !errors.Is(err, ErrState) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrState", name, err)
 		}
 	}
 }

@@ -2,9 +2,9 @@ package sampler
 
 import "math"
 
-// The ends of the noise schedule, in units of linear light. The bank's clips are a few hundred apart, so all are
-// equally likely at maxSigma. At minSigma, the nearest clip has all the weight, and pixels are off by less than one
-// 8-bit level.
+// maxSigma and minSigma are the ends of the noise schedule, in units of linear light. The distance between two of the
+// bank's clips is a few hundred, so all clips are equally likely at maxSigma. At minSigma, the nearest clip has all
+// the weight, and pixels are off by less than one 8-bit level. rho is the exponent of the Karras schedule.
 const (
 	maxSigma = 2000.0
 	minSigma = 0.004

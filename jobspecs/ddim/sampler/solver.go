@@ -2,32 +2,33 @@ package sampler
 
 import "math"
 
-// mixture is one solver step as a sum: x' = keep x + fresh D + change (D - D_previous) + noise n.
-type mixture struct {
+// stepWeights describes one solver step as a weighted sum: x' = keep*x + fresh*D + change*(D - D_previous) + noise*n.
+// D is the denoised frame, and n is standard normal noise.
+type stepWeights struct {
 	keep, fresh, change, noise float64
 }
 
-// coefficients returns the mixture for the step that follows the given number of completed steps. With t = -log
+// coefficients returns the weights for the step that follows the given number of completed steps. With t = -log
 // sigma, h is the step's width in t, and r is the ratio of the previous width to it. exp(-h) is the ratio of the
 // noise scales.
-func (s *Sampler) coefficients(step int) mixture {
+func (s *Sampler) coefficients(step int) stepWeights {
 	now := s.Sigmas[step]
 	next := s.Sigmas[step+1]
 	if next == 0 {
-		return mixture{fresh: 1} // the limit of both solvers: the denoised clip itself
+		return stepWeights{fresh: 1} // the last step of both solvers returns the denoised clip itself
 	}
 	ratio := next / now
 	h := math.Log(now / next)
-	inverseR := 0.0 // no history yet: a first-order step
+	inverseR := 0.0 // without a previous step, take a first-order step
 	if step > 0 {
 		inverseR = h / math.Log(s.Sigmas[step-1]/now)
 	}
 	if s.Solver != DPMpp2MSDE {
-		return mixture{keep: ratio, fresh: 1 - ratio, change: (1 - ratio) * inverseR / 2}
+		return stepWeights{keep: ratio, fresh: 1 - ratio, change: (1 - ratio) * inverseR / 2}
 	}
 	decay := math.Exp(-s.Eta * h)
 	fresh := 1 - float64(ratio*decay)
-	return mixture{
+	return stepWeights{
 		keep:   ratio * decay,
 		fresh:  fresh,
 		change: fresh * inverseR / 2,
@@ -36,7 +37,7 @@ func (s *Sampler) coefficients(step int) mixture {
 }
 
 // advance moves one frame, x, to the next noise scale.
-func (s *Sampler) advance(x, denoised, previous []float32, m mixture, step, frame int) {
+func (s *Sampler) advance(x, denoised, previous []float32, m stepWeights, step, frame int) {
 	var noise []float32
 	if m.noise > 0 {
 		noise = make([]float32, len(x))

@@ -14,13 +14,13 @@ import (
 // State holds everything that a rank needs to resume: the number of completed steps, and its frames. Noise needs no
 // state, because it is a function of seed, step and frame.
 type State struct {
-	// Run is a fingerprint of the trajectory's inputs. A sampler rejects the state of another run.
+	// Run is a fingerprint of everything that the latents depend on. A sampler rejects the state of another run.
 	Run [32]byte
 
 	Step     int         // completed steps
 	First    int         // index of the first frame held here
 	Latents  [][]float32 // the frames: linear RGB plus noise
-	Previous [][]float32 // D of the last complete step, for the multi-step solver; nil at step 0
+	Previous [][]float32 // the denoised frames of the last step, which the solvers need; nil at step 0
 }
 
 // ErrState is wrapped by every error about a state that cannot be used.
@@ -32,7 +32,7 @@ const (
 	stateMagic   = "ddim"
 	stateVersion = 1
 
-	// Limits on the sizes in a header, which are checked before memory is allocated.
+	// These limit the sizes in a header. They are checked before memory is allocated.
 	maxFrames = 4096
 	maxValues = 1 << 22 // numbers in a frame
 )
@@ -47,7 +47,7 @@ type stateHeader struct {
 	Step    uint32
 	First   uint32
 	Frames  uint32
-	Values  uint32 // per frame
+	Values  uint32 // numbers per frame
 }
 
 // Finite reports whether the latents are free of NaN and infinity.
@@ -69,7 +69,7 @@ func (s *State) Clone() *State {
 	for f, frame := range s.Latents {
 		c.Latents[f] = slices.Clone(frame)
 	}
-	return &c // a step replaces Previous, and never writes into it
+	return &c // Previous can be shared, because a step replaces it and never writes into it
 }
 
 // Encode serializes the state.
@@ -171,6 +171,7 @@ func DecodeFrame(data []byte) []float32 {
 	return frame
 }
 
+// takeFrames decodes frames from the start of data, and also returns the remaining bytes.
 func takeFrames(data []byte, frames, values int) ([][]float32, []byte) {
 	out := make([][]float32, frames)
 	for f := range out {

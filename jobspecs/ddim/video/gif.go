@@ -10,8 +10,9 @@ import (
 	"slices"
 )
 
-// The encoder keeps all frames in memory, so wider frames are shrunk to this width. It covers the sizes
-// of the development cluster, whose video service rejects a result that differs from the requested size.
+// gifMaxWidth is the width to which wider frames are shrunk, because the encoder keeps all frames in memory. It must
+// be at least the largest width that the development cluster offers, because the video service rejects a result that
+// differs from the requested size.
 const gifMaxWidth = 1280
 
 // writeGIF encodes the frames as a looping animation with one palette, found by median cut over all frames.
@@ -21,15 +22,15 @@ func writeGIF(path string, s Stream) (err error) {
 		s.Width = gifMaxWidth
 	}
 	counts := map[uint16]int{}
-	if err := s.each(func(img *image.RGBA) error { countColors(counts, img); return nil }); err != nil {
+	if err := s.forEachImage(func(img *image.RGBA) error { countColors(counts, img); return nil }); err != nil {
 		return err
 	}
 	palette := medianCut(counts, 256)
-	nearest := newMatcher(palette)
+	nearest := newPaletteMatcher(palette)
 	out := &gif.GIF{}
-	if err := s.each(func(img *image.RGBA) error {
+	if err := s.forEachImage(func(img *image.RGBA) error {
 		out.Image = append(out.Image, nearest.dither(img))
-		n := len(out.Image) // delays are hundredths of a second: spread the rounding
+		n := len(out.Image) // delays are in hundredths of a second, so spread the rounding error over the frames
 		out.Delay = append(out.Delay, 100*n/s.FPS-100*(n-1)/s.FPS)
 		return nil
 	}); err != nil {
@@ -52,7 +53,8 @@ func writeGIF(path string, s Stream) (err error) {
 // bucket quantizes a color to five bits per channel.
 func bucket(r, g, b uint8) uint16 { return uint16(r>>3)<<10 | uint16(g>>3)<<5 | uint16(b>>3) }
 
-func channel(b uint16, c int) int { return int(b>>(10-5*c)) & 31 }
+// bucketChannel returns the five bits of a bucket's channel c, where 0 is red.
+func bucketChannel(b uint16, c int) int { return int(b>>(10-5*c)) & 31 }
 
 func countColors(counts map[uint16]int, img *image.RGBA) {
 	for i := 0; i < len(img.Pix); i += 4 * 3 { // every third pixel is enough
@@ -60,8 +62,9 @@ func countColors(counts map[uint16]int, img *image.RGBA) {
 	}
 }
 
-// medianCut returns a palette of at most n colors for the buckets. It repeatedly takes the box with the widest
-// spread, weighted by its pixels, and splits it at its median.
+// medianCut returns a palette of at most n colors. counts holds the number of pixels in each bucket, and a box is a
+// set of buckets. medianCut repeatedly takes the box with the widest spread, weighted by its pixels, and splits it at
+// its median.
 func medianCut(counts map[uint16]int, n int) color.Palette {
 	var all []uint16
 	for b := range counts {
@@ -75,7 +78,7 @@ func medianCut(counts map[uint16]int, n int) color.Palette {
 		best := 0
 		for i, box := range boxes {
 			c, spread := widestChannel(box)
-			if score := spread * (1 + isqrt(pixels(counts, box))); len(box) > 1 && score > best {
+			if score := spread * (1 + isqrt(countPixels(counts, box))); len(box) > 1 && score > best {
 				widest = i
 				axis = c
 				best = score
@@ -84,13 +87,13 @@ func medianCut(counts map[uint16]int, n int) color.Palette {
 		if widest < 0 {
 			break
 		}
-		low, high := cut(counts, boxes[widest], axis)
+		low, high := splitAtMedian(counts, boxes[widest], axis)
 		boxes[widest] = low
 		boxes = append(boxes, high)
 	}
 	var palette color.Palette
 	for _, box := range boxes {
-		palette = append(palette, average(counts, box))
+		palette = append(palette, averageColor(counts, box))
 	}
 	return palette
 }
@@ -100,8 +103,8 @@ func widestChannel(box []uint16) (c, spread int) {
 		low := 31
 		high := 0
 		for _, b := range box {
-			low = min(low, channel(b, i))
-			high = max(high, channel(b, i))
+			low = min(low, bucketChannel(b, i))
+			high = max(high, bucketChannel(b, i))
 		}
 		if high-low > spread {
 			c = i
@@ -111,11 +114,12 @@ func widestChannel(box []uint16) (c, spread int) {
 	return c, spread
 }
 
-func cut(counts map[uint16]int, box []uint16, axis int) (low, high []uint16) {
+// splitAtMedian sorts a box along a color axis, and splits it so that each part has about half of the pixels.
+func splitAtMedian(counts map[uint16]int, box []uint16, axis int) (low, high []uint16) {
 	slices.SortFunc(box, func(a, b uint16) int {
-		return cmp.Or(cmp.Compare(channel(a, axis), channel(b, axis)), cmp.Compare(a, b))
+		return cmp.Or(cmp.Compare(bucketChannel(a, axis), bucketChannel(b, axis)), cmp.Compare(a, b))
 	})
-	half := pixels(counts, box) / 2
+	half := countPixels(counts, box) / 2
 	seen := 0
 	at := 1
 	for i, b := range box[:len(box)-1] {
@@ -128,21 +132,21 @@ func cut(counts map[uint16]int, box []uint16, axis int) (low, high []uint16) {
 	return box[:at:at], box[at:]
 }
 
-func pixels(counts map[uint16]int, box []uint16) (n int) {
+func countPixels(counts map[uint16]int, box []uint16) (n int) {
 	for _, b := range box {
 		n += counts[b]
 	}
 	return n
 }
 
-func average(counts map[uint16]int, box []uint16) color.Color {
+func averageColor(counts map[uint16]int, box []uint16) color.Color {
 	var sum [channels]int
 	for _, b := range box {
 		for c := range channels {
-			sum[c] += counts[b] * (channel(b, c)*255*2 + 31) / (2 * 31)
+			sum[c] += counts[b] * (bucketChannel(b, c)*255*2 + 31) / (2 * 31)
 		}
 	}
-	n := max(1, pixels(counts, box))
+	n := max(1, countPixels(counts, box))
 	return color.RGBA{uint8(sum[0] / n), uint8(sum[1] / n), uint8(sum[2] / n), 255}
 }
 
@@ -154,22 +158,22 @@ func isqrt(n int) int {
 	return r
 }
 
-// matcher finds the nearest palette color, and caches the result.
-type matcher struct {
-	palette color.Palette
-	known   [1 << 15]int16 // by bucket; -1 if not looked up yet
+// paletteMatcher finds the nearest palette color, and caches the result.
+type paletteMatcher struct {
+	palette       color.Palette
+	indexByBucket [1 << 15]int16 // the palette index of each bucket; -1 if not looked up yet
 }
 
-func newMatcher(palette color.Palette) *matcher {
-	m := &matcher{palette: palette}
-	for i := range m.known {
-		m.known[i] = -1
+func newPaletteMatcher(palette color.Palette) *paletteMatcher {
+	m := &paletteMatcher{palette: palette}
+	for i := range m.indexByBucket {
+		m.indexByBucket[i] = -1
 	}
 	return m
 }
 
 // dither converts the image to the palette, with an ordered pattern that is the same in every frame.
-func (m *matcher) dither(img *image.RGBA) *image.Paletted {
+func (m *paletteMatcher) dither(img *image.RGBA) *image.Paletted {
 	const strength = 14
 	out := image.NewPaletted(img.Rect, m.palette)
 	width := img.Rect.Dx()
@@ -177,14 +181,15 @@ func (m *matcher) dither(img *image.RGBA) *image.Paletted {
 		shift := int((bayer[i/width&7][i%width&7] - 0.5) * strength)
 		p := img.Pix[4*i:]
 		b := bucket(shifted(p[0], shift), shifted(p[1], shift), shifted(p[2], shift))
-		if m.known[b] < 0 {
-			m.known[b] = int16(m.palette.Index(color.RGBA{expand(b, 0), expand(b, 1), expand(b, 2), 255}))
+		if m.indexByBucket[b] < 0 {
+			m.indexByBucket[b] = int16(m.palette.Index(color.RGBA{expandChannel(b, 0), expandChannel(b, 1), expandChannel(b, 2), 255}))
 		}
-		out.Pix[i] = uint8(m.known[b])
+		out.Pix[i] = uint8(m.indexByBucket[b])
 	}
 	return out
 }
 
 func shifted(v uint8, by int) uint8 { return uint8(max(0, min(255, int(v)+by))) }
 
-func expand(b uint16, c int) uint8 { return uint8(channel(b, c) * 255 / 31) }
+// expandChannel returns a bucket's channel c as an 8-bit value.
+func expandChannel(b uint16, c int) uint8 { return uint8(bucketChannel(b, c) * 255 / 31) }

@@ -53,21 +53,22 @@ func writeMP4(ctx context.Context, ffmpeg, path string, s Stream) error {
 		}
 		return fmt.Errorf("start %s: %w", ffmpeg, err)
 	}
-	feedErr := feed(stdin, s)
+	writeErr := writeRawFrames(stdin, s)
 	err = cmd.Wait()
 	switch {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case err != nil:
 		return fmt.Errorf("encode %s with %s: %w: %s", path, ffmpeg, err, stderr.Bytes())
-	case feedErr != nil:
-		return fmt.Errorf("encode %s with %s: %w", path, ffmpeg, feedErr)
+	case writeErr != nil:
+		return fmt.Errorf("encode %s with %s: %w", path, ffmpeg, writeErr)
 	}
 	return nil
 }
 
-func feed(w io.WriteCloser, s Stream) error {
-	err := s.each(func(img *image.RGBA) error {
+// writeRawFrames writes the stream's frames to w as raw RGBA, and closes w.
+func writeRawFrames(w io.WriteCloser, s Stream) error {
+	err := s.forEachImage(func(img *image.RGBA) error {
 		_, err := w.Write(img.Pix)
 		return err
 	})

@@ -39,7 +39,7 @@ func ReadPicture(data []byte, width, height int, shape image.Point) (Frame, erro
 	draw.CatmullRom.Scale(small, small.Bounds(), picture, centerCrop(picture.Bounds(), shape), draw.Over, nil)
 	f := Frame{width, height, make([]float32, 0, width*height*channels)}
 	for i := 0; i < len(small.Pix); i += 4 {
-		f.Pixels = append(f.Pixels, lights[small.Pix[i]], lights[small.Pix[i+1]], lights[small.Pix[i+2]])
+		f.Pixels = append(f.Pixels, sRGBToLight[small.Pix[i]], sRGBToLight[small.Pix[i+1]], sRGBToLight[small.Pix[i+2]])
 	}
 	return f, nil
 }

@@ -40,12 +40,12 @@ func TestReadPicture_PreservesCenterAndColors(t *testing.T) {
 	}
 	for _, x := range []int{0, 15} {
 		if got := f.Image().RGBAAt(x, 4); got.R < 254 || got.G < 254 || got.B < 254 {
-			t.Errorf("white, or what is transparent, is shown at %d as %v", x, got)
+			t.Errorf("the pixel at x = %d is %v, want white for both white and transparent input", x, got)
 		}
 	}
 	f, err = ReadPicture(pngOf(t, striped(red)), 16, 9, image.Pt(16, 9))
 	if got := f.Image().RGBAAt(8, 4); err != nil || max(got.R, 200)-min(got.R, 200) > 1 || max(got.G, 40)-min(got.G, 40) > 1 || max(got.B, 30)-min(got.B, 30) > 1 {
-		t.Errorf("%v is shown as %v, %v", red, got, err)
+		t.Errorf("the color %v became %v (error: %v)", red, got, err)
 	}
 }
 
@@ -85,11 +85,11 @@ func FuzzPicture(f *testing.F) {
 			return
 		}
 		if len(picture.Pixels) != 16*9*channels {
-			t.Fatalf("a frame of %d numbers", len(picture.Pixels))
+			t.Fatalf("the frame has %d numbers, want 16*9*3", len(picture.Pixels))
 		}
 		for _, v := range picture.Pixels {
 			if !(v >= 0 && v <= brightest+1e-6) {
-				t.Fatalf("light of %v", v)
+				t.Fatalf("the light value %v is out of range", v)
 			}
 		}
 	})

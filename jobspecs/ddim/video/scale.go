@@ -30,7 +30,7 @@ func lanczos(n, m int) []tap {
 		t := tap{first: first}
 		total := 0.0
 		for j := first; j <= last; j++ {
-			w := window((float64(j) - center) / scale)
+			w := lanczosWindow((float64(j) - center) / scale)
 			t.weights = append(t.weights, w)
 			total += w
 		}
@@ -42,7 +42,8 @@ func lanczos(n, m int) []tap {
 	return taps
 }
 
-func window(x float64) float64 {
+// lanczosWindow returns the weight of a source pixel at distance x.
+func lanczosWindow(x float64) float64 {
 	if x == 0 {
 		return 1
 	}

@@ -9,12 +9,12 @@ import (
 const (
 	toneSteps = 4096
 	brightest = 2.0
-	knee      = 0.80 // above it, light is rolled off instead of clipped
+	knee      = 0.80 // light above this level is compressed instead of clipped
 )
 
-// tones maps light to unrounded sRGB values from 0 to 255. The table is indexed by the square root of the light, in
-// which sRGB is nearly linear.
-var tones = func() (table [toneSteps + 1]float32) {
+// lightToSRGB maps light to unrounded sRGB values from 0 to 255. The table is indexed by the square root of the
+// light, in which sRGB is nearly linear.
+var lightToSRGB = func() (table [toneSteps + 1]float32) {
 	for i := range table {
 		root := float64(i) / toneSteps
 		light := rollOff(root * root * brightest)
@@ -37,20 +37,21 @@ func rollOff(light float64) float64 {
 	return knee + headroom*x*(brightest-knee)/headroom/(1+x*((brightest-knee)/headroom-1))
 }
 
-// lights is the inverse of tones. It maps an sRGB value to light.
-var lights = func() (table [256]float32) {
+// sRGBToLight is the inverse of lightToSRGB. It maps an sRGB value to light.
+var sRGBToLight = func() (table [256]float32) {
 	for i := range table {
 		value := float64(i) / 255
 		if value <= 0.04045 {
 			table[i] = float32(value / 12.92)
 		} else {
-			table[i] = float32(unroll(math.Pow((value+0.055)/1.055, 2.4)))
+			table[i] = float32(inverseRollOff(math.Pow((value+0.055)/1.055, 2.4)))
 		}
 	}
 	return table
 }()
 
-func unroll(shown float64) float64 {
+// inverseRollOff is the inverse of rollOff.
+func inverseRollOff(shown float64) float64 {
 	if shown <= knee {
 		return shown
 	}
@@ -86,10 +87,11 @@ func (f Frame) Image() *image.RGBA {
 	return img
 }
 
+// tone converts one channel's light to 8-bit sRGB. NaN becomes black.
 func tone(light, dither float32) uint8 {
 	clamped := max(0, min(1, float64(light)/brightest)) // NaN stays NaN
 	if clamped != clamped {
 		return 0
 	}
-	return uint8(min(255, tones[int(math.Sqrt(clamped)*toneSteps+0.5)]+dither))
+	return uint8(min(255, lightToSRGB[int(math.Sqrt(clamped)*toneSteps+0.5)]+dither))
 }

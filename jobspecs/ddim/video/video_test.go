@@ -14,8 +14,8 @@ import (
 	"testing"
 )
 
-// clip returns a stream in which a bright square crosses a gradient.
-func clip(frames int) Stream {
+// testStream returns a stream in which a bright square crosses a gradient.
+func testStream(frames int) Stream {
 	s := Stream{Width: 128, Height: 72, FPS: 12}
 	for n := range frames {
 		f := Frame{Width: 32, Height: 18, Pixels: make([]float32, 32*18*channels)}
@@ -36,37 +36,38 @@ func clip(frames int) Stream {
 	return s
 }
 
-func write(t *testing.T, s Stream) (Artifact, []byte, []byte) {
+// mustWrite writes the stream, and returns the artifact and the contents of the video and the thumbnail.
+func mustWrite(t *testing.T, s Stream) (Artifact, []byte, []byte) {
 	t.Helper()
-	a, err := Write(t.Context(), filepath.Join(t.TempDir(), "out"), s)
+	artifact, err := Write(t.Context(), filepath.Join(t.TempDir(), "out"), s)
 	if err != nil {
 		t.Fatal(err)
 	}
-	movie, err := os.ReadFile(a.Path)
+	movie, err := os.ReadFile(artifact.Path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	thumbnail, err := os.ReadFile(a.Thumbnail)
+	thumbnail, err := os.ReadFile(artifact.Thumbnail)
 	if err != nil {
 		t.Fatal(err)
 	}
-	left, err := os.ReadDir(filepath.Dir(a.Path))
+	left, err := os.ReadDir(filepath.Dir(artifact.Path))
 	if err != nil || len(left) != 2 {
 		t.Errorf("the directory holds %v, %v; want two files", left, err)
 	}
-	return a, movie, thumbnail
+	return artifact, movie, thumbnail
 }
 
-func TestMP4IsDeterministicAndStartsWithItsIndex(t *testing.T) {
+func TestMP4_IsDeterministicAndStartsWithItsIndex(t *testing.T) {
 	if _, err := FindFFmpeg(); err != nil {
 		t.Fatal(err)
 	}
-	a, movie, thumbnail := write(t, clip(8))
-	if a.ContentType != "video/mp4" || filepath.Base(a.Path) != "video.mp4" {
-		t.Errorf("artifact %+v", a)
+	artifact, movie, thumbnail := mustWrite(t, testStream(8))
+	if artifact.ContentType != "video/mp4" || filepath.Base(artifact.Path) != "video.mp4" {
+		t.Errorf("the artifact %+v has the wrong content type or file name", artifact)
 	}
-	if _, again, _ := write(t, clip(8)); !bytes.Equal(movie, again) {
-		t.Error("the same frames gave other bytes")
+	if _, again, _ := mustWrite(t, testStream(8)); !bytes.Equal(movie, again) {
+		t.Error("encoding the same frames twice gave different bytes")
 	}
 	index := bytes.Index(movie, []byte("moov"))
 	data := bytes.Index(movie, []byte("mdat"))
@@ -83,14 +84,14 @@ func TestMP4IsDeterministicAndStartsWithItsIndex(t *testing.T) {
 func TestMP4_IsTaggedLimitedRange(t *testing.T) {
 	for light, wantLuma := range map[float32]int{0: 16, 2: 235} { // black and white in ITU-R BT.709
 		flat := Frame{Width: 32, Height: 18, Pixels: slices.Repeat([]float32{light}, 32*18*channels)}
-		a, _, _ := write(t, Stream{Width: 128, Height: 72, FPS: 12, Frames: []Frame{flat}})
+		artifact, _, _ := mustWrite(t, Stream{Width: 128, Height: 72, FPS: 12, Frames: []Frame{flat}})
 
 		tags, err := exec.Command("ffprobe", "-v", "error", "-show_entries", "stream=pix_fmt,color_range,color_space",
-			"-of", "csv=p=0", a.Path).Output()
+			"-of", "csv=p=0", artifact.Path).Output()
 		if want := "yuv420p,tv,bt709\n"; err != nil || string(tags) != want {
 			t.Errorf("the tags are %q, %v; want %q", tags, err, want)
 		}
-		planes, err := exec.Command("ffmpeg", "-v", "error", "-i", a.Path, "-f", "rawvideo", "-").Output()
+		planes, err := exec.Command("ffmpeg", "-v", "error", "-i", artifact.Path, "-f", "rawvideo", "-").Output()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -102,12 +103,12 @@ func TestMP4_IsTaggedLimitedRange(t *testing.T) {
 
 func TestWrite_FallsBackToGIFWithoutFFmpeg(t *testing.T) {
 	t.Setenv("PATH", "")
-	a, movie, _ := write(t, clip(8))
-	if a.ContentType != "image/gif" || filepath.Base(a.Path) != "video.gif" {
-		t.Errorf("artifact %+v", a)
+	artifact, movie, _ := mustWrite(t, testStream(8))
+	if artifact.ContentType != "image/gif" || filepath.Base(artifact.Path) != "video.gif" {
+		t.Errorf("the artifact %+v has the wrong content type or file name", artifact)
 	}
-	if _, again, _ := write(t, clip(8)); !bytes.Equal(movie, again) {
-		t.Error("the same frames gave other bytes")
+	if _, again, _ := mustWrite(t, testStream(8)); !bytes.Equal(movie, again) {
+		t.Error("encoding the same frames twice gave different bytes")
 	}
 	g, err := gif.DecodeAll(bytes.NewReader(movie))
 	if err != nil || len(g.Image) != 8 {
@@ -118,7 +119,7 @@ func TestWrite_FallsBackToGIFWithoutFFmpeg(t *testing.T) {
 		delay += d
 	}
 	if want := 100 * 8 / 12; delay != want {
-		t.Errorf("it lasts %d hundredths, want %d", delay, want)
+		t.Errorf("the GIF lasts %d hundredths of a second, want %d", delay, want)
 	}
 	r, gr, b, _ := g.Image[3].At(3*16+8, 36).RGBA() // inside the square
 	if r>>8 < 200 || gr>>8 > 130 || b>>8 > 100 {
@@ -126,13 +127,13 @@ func TestWrite_FallsBackToGIFWithoutFFmpeg(t *testing.T) {
 	}
 }
 
-func TestOnlyLargeGIFsShrink(t *testing.T) {
+func TestWrite_ShrinksOnlyLargeGIFs(t *testing.T) {
 	t.Setenv("PATH", "")
 	for width, want := range map[int]int{640: 640, 1280: 1280, 1920: 1280} {
-		s := clip(1)
+		s := testStream(1)
 		s.Width = width
 		s.Height = width * 9 / 16
-		_, movie, _ := write(t, s)
+		_, movie, _ := mustWrite(t, s)
 		g, err := gif.DecodeConfig(bytes.NewReader(movie))
 		if err != nil || g.Width != want || g.Height != want*9/16 {
 			t.Errorf("width %d: got %dx%d, %v", width, g.Width, g.Height, err)
@@ -140,7 +141,7 @@ func TestOnlyLargeGIFsShrink(t *testing.T) {
 	}
 }
 
-func TestWriteFails(t *testing.T) {
+func TestWrite_ReportsErrors(t *testing.T) {
 	if _, err := Write(t.Context(), t.TempDir(), Stream{Width: 64, Height: 64, FPS: 1}); err == nil {
 		t.Error("a video without frames was written")
 	}
@@ -148,8 +149,8 @@ func TestWriteFails(t *testing.T) {
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Write(t.Context(), file, clip(1)); err == nil {
-		t.Error("a video was written into a file")
+	if _, err := Write(t.Context(), file, testStream(1)); err == nil {
+		t.Error("Write succeeded although its directory is a regular file")
 	}
 	if _, err := FindFFmpeg(); err != nil {
 		return
@@ -158,8 +159,8 @@ func TestWriteFails(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(reason)
 	dir := t.TempDir()
-	if _, err := Write(ctx, dir, clip(2)); !errors.Is(err, reason) {
-		t.Errorf("after a cancel: %v", err)
+	if _, err := Write(ctx, dir, testStream(2)); !errors.Is(err, reason) {
+		t.Errorf("Write with a cancelled context returned %v, want the cancellation's cause", err)
 	}
 	if left, _ := filepath.Glob(filepath.Join(dir, "video*")); len(left) > 0 {
 		t.Errorf("a cancelled encoding left %v", left)
@@ -178,22 +179,22 @@ func TestScale(t *testing.T) {
 			}
 		}
 	}
-	f := clip(1).Frames[0]
+	f := testStream(1).Frames[0]
 	back := f.Scale(128, 72).Scale(32, 18)
 	for i := range f.Pixels {
 		if math.Abs(float64(back.Pixels[i]-f.Pixels[i])) > 0.12 {
-			t.Fatalf("value %d went from %v to %v over a larger size", i, f.Pixels[i], back.Pixels[i])
+			t.Fatalf("value %d changed from %v to %v after scaling up and back down", i, f.Pixels[i], back.Pixels[i])
 		}
 	}
 }
 
-func TestToneRisesAndRollsOff(t *testing.T) {
+func TestTone_IncreasesAndCompressesHighlights(t *testing.T) {
 	last := -1
 	for i := range 2001 {
 		light := float32(i) / 1000
 		v := int(tone(light, 0.5))
 		if v < last {
-			t.Fatalf("tone falls at light %v", light)
+			t.Fatalf("tone decreases at light %v", light)
 		}
 		last = v
 	}
@@ -203,6 +204,6 @@ func TestToneRisesAndRollsOff(t *testing.T) {
 		}
 	}
 	if tone(1, 0.5) == 255 {
-		t.Error("light 1 is clipped: there is no room above it")
+		t.Error("light 1 maps to 255, which leaves no range for brighter light")
 	}
 }

@@ -15,7 +15,7 @@ const thumbnailWidth = 320
 
 // Stream is a clip to be written.
 type Stream struct {
-	Width, Height int // of the video, in pixels; must be even for 4:2:0
+	Width, Height int // the video's size in pixels; must be even for 4:2:0
 	FPS           int
 	Frames        []Frame
 }
@@ -24,11 +24,11 @@ type Stream struct {
 type Artifact struct {
 	Path        string
 	ContentType string
-	Thumbnail   string // PNG
+	Thumbnail   string // the path of a PNG file
 }
 
-// each scales and converts the frames one at a time, and calls use with each image.
-func (s Stream) each(use func(*image.RGBA) error) error {
+// forEachImage scales and converts the frames one at a time, and calls use with each image.
+func (s Stream) forEachImage(use func(*image.RGBA) error) error {
 	for _, f := range s.Frames {
 		if err := use(f.Scale(s.Width, s.Height).Image()); err != nil {
 			return err
