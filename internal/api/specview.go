@@ -15,7 +15,7 @@ func specView(s gang.Spec) client.Spec {
 	out := client.Spec{Params: s.Params}
 	s.Params = nil
 	if err := json.Unmarshal(gang.Encode(s.WithoutSecrets()), &out); err != nil {
-		// TestViewsMapEveryField shows that the types of the shared fields agree.
+		// This cannot happen: TestViews_MapEveryField checks that the types of the shared fields agree.
 		panic(fmt.Sprintf("convert a specification to its API type: %v", err))
 	}
 	out.Reuse = string(s.ReuseScope())
