@@ -14,7 +14,7 @@ const paramsFile = "/proc/driver/nvidia/params"
 type access struct {
 	uid, gid int
 	mode     fs.FileMode
-	// unmanaged is true if the operator creates the files.
+	// unmanaged is true if the operator creates the device files, so gangd must not create them.
 	unmanaged bool
 }
 

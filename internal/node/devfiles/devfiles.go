@@ -23,7 +23,7 @@ import (
 
 // The NVIDIA driver's fixed device numbers.
 const (
-	NVIDIAMajor  = 195 // minor N is /dev/nvidiaN
+	NVIDIAMajor  = 195 // the device with minor number N is /dev/nvidiaN
 	ModesetMinor = 254
 	ControlMinor = 255
 )
@@ -38,7 +38,7 @@ type Host string
 
 func (h Host) path(name string) string { return filepath.Join(string(h), name) }
 
-func (h Host) has(name string) bool {
+func (h Host) exists(name string) bool {
 	_, err := os.Stat(h.path(name))
 	return err == nil
 }
@@ -46,7 +46,7 @@ func (h Host) has(name string) bool {
 // Prepare makes CUDA and Vulkan usable for unprivileged processes. It does nothing
 // without root, or on a host whose kernel has no NVIDIA driver.
 func (h Host) Prepare(ctx context.Context) error {
-	if os.Geteuid() != 0 || !h.has(paramsFile) {
+	if os.Geteuid() != 0 || !h.exists(paramsFile) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, modprobeTimeout)
@@ -56,6 +56,7 @@ func (h Host) Prepare(ctx context.Context) error {
 	return err
 }
 
+// prepareUVM loads the unified memory module if necessary, and creates its device files.
 func (h Host) prepareUVM(ctx context.Context) error {
 	major, err := h.Major(UVM)
 	if err != nil {
@@ -69,10 +70,11 @@ func (h Host) prepareUVM(ctx context.Context) error {
 	return errors.Join(h.create("/dev/nvidia-uvm", major, 0, worldAccessible), h.create("/dev/nvidia-uvm-tools", major, 1, worldAccessible))
 }
 
+// prepareModeset loads the modeset module if necessary, and creates its device file.
 func (h Host) prepareModeset(ctx context.Context) error {
 	const loaded = "/sys/module/nvidia_modeset"
-	if !h.has(loaded) {
-		if err := h.modprobe(ctx, "nvidia-modeset"); !h.has(loaded) {
+	if !h.exists(loaded) {
+		if err := h.modprobe(ctx, "nvidia-modeset"); !h.exists(loaded) {
 			return err
 		}
 	}

@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// booted is a script that sets up a host with the nvidia module loaded. Its modprobe logs its arguments, and imitates
-// the kernel.
-const booted = `mkdir -p dev proc/driver/nvidia proc/sys/kernel sys/module bin
+// bootScript sets up a fake host on which the nvidia module is loaded. The host's modprobe logs its arguments, and
+// imitates the kernel.
+const bootScript = `mkdir -p dev proc/driver/nvidia proc/sys/kernel sys/module bin
 printf 'ModifyDeviceFiles: 1\nDeviceFileUID: 0\nDeviceFileGID: 44\nDeviceFileMode: 432\nRmMsg: ""\n' >proc/driver/nvidia/params
 printf '195 nvidia\n234 nvidia-caps-imex-channels\n' >proc/devices
 echo /bin/kmod >proc/sys/kernel/modprobe
@@ -21,7 +21,7 @@ END
 chmod +x bin/kmod; touch loaded
 `
 
-func shell(t *testing.T, h Host, script string) string {
+func runShell(t *testing.T, h Host, script string) string {
 	t.Helper()
 	cmd := exec.Command("/bin/sh", "-ec", script)
 	cmd.Dir = string(h)
@@ -37,7 +37,7 @@ func newHost(t *testing.T, script string) Host {
 		t.Fatal("device files need root")
 	}
 	h := Host(t.TempDir())
-	shell(t, h, booted+script)
+	runShell(t, h, bootScript+script)
 	return h
 }
 
@@ -63,10 +63,10 @@ func TestPrepare(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if got := shell(t, h, "cat loaded"); got != c.loaded {
+			if got := runShell(t, h, "cat loaded"); got != c.loaded {
 				t.Errorf("loaded %q, want %q", got, c.loaded)
 			}
-			if got := shell(t, h, "cd dev; for f in $(LC_ALL=C ls -A); do stat -c %n=%t:%T,%a,%g $f; done"); got != c.files {
+			if got := runShell(t, h, "cd dev; for f in $(LC_ALL=C ls -A); do stat -c %n=%t:%T,%a,%g $f; done"); got != c.files {
 				t.Errorf("got  %s\nwant %s", got, c.files)
 			}
 		})
@@ -78,7 +78,7 @@ func TestCreateIMEXChannel(t *testing.T) {
 	if err := h.CreateIMEXChannel(7); err != nil {
 		t.Fatal(err)
 	}
-	if got := shell(t, h, "cd dev/nvidia-caps-imex-channels; stat -c %a .; stat -c %n=%t:%T,%a,%g *"); got != "755 channel7=ea:7,660,44" {
+	if got := runShell(t, h, "cd dev/nvidia-caps-imex-channels; stat -c %a .; stat -c %n=%t:%T,%a,%g *"); got != "755 channel7=ea:7,660,44" {
 		t.Errorf("got %s", got)
 	}
 }

@@ -27,7 +27,7 @@ func (h Host) CreateIMEXChannel(channel int) error {
 	}
 	err = os.Mkdir(h.path(IMEXDir), 0o755)
 	if err == nil {
-		err = os.Chmod(h.path(IMEXDir), 0o755) // regardless of the umask
+		err = os.Chmod(h.path(IMEXDir), 0o755) // the umask may have restricted the mode
 	}
 	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return err

@@ -20,7 +20,7 @@ func TestClose_KeepsNVMLLoadedUnderAHungCall(t *testing.T) {
 			ShutdownFunc: func() nvml.Return { return nvml.ERROR_IN_USE },
 		}}
 		if _, err := l.GPUs(); !errors.Is(err, errProbeTimeout) {
-			t.Errorf("GPUs: %v", err)
+			t.Errorf("GPUs() = %v, want errProbeTimeout", err)
 		}
 		if err := l.Close(); err != nil {
 			t.Error(err)

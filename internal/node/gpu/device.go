@@ -43,8 +43,8 @@ func memoryMiB(bytes uint64) uint64 {
 	return bytes/mib + min(bytes%mib, 1)
 }
 
-// reading is the result of querying one GPU while listing the node's GPUs.
-type reading struct {
+// gpuReading is the result of querying one GPU while listing the node's GPUs.
+type gpuReading struct {
 	gpu   GPU
 	links []farEnd
 	err   error
@@ -62,7 +62,7 @@ func (l *Library) GPUs() ([]GPU, error) {
 		ends [][]farEnd
 		errs []error
 	)
-	readings := queryAll(count, probeTimeout, l.read)
+	readings := queryAll(count, probeTimeout, l.readGPU)
 	for index := range count {
 		r, ok := readings[index]
 		switch {
@@ -85,17 +85,17 @@ func (l *Library) GPUs() ([]GPU, error) {
 	return gpus, errors.Join(errs...)
 }
 
-func (l *Library) read(index int) reading {
+func (l *Library) readGPU(index int) gpuReading {
 	device, ret := l.api.DeviceGetHandleByIndex(index)
 	if ret != nvml.SUCCESS {
-		return reading{err: fmt.Errorf("asking NVML for GPU %d: %w", index, ret)}
+		return gpuReading{err: fmt.Errorf("asking NVML for GPU %d: %w", index, ret)}
 	}
 	gpu, err := l.describe(device, index)
 	if err != nil {
-		return reading{err: fmt.Errorf("reading GPU %d through NVML: %w", index, err)}
+		return gpuReading{err: fmt.Errorf("reading GPU %d through NVML: %w", index, err)}
 	}
 	l.cacheHandle(gpu.UUID, device)
-	return reading{gpu: gpu, links: l.farEnds(device)}
+	return gpuReading{gpu: gpu, links: l.farEnds(device)}
 }
 
 func (l *Library) describe(device nvml.Device, index int) (GPU, error) {
@@ -147,7 +147,7 @@ func pciBusID(pci nvml.PciInfo) string {
 // machines where the GPU's own memory is a NUMA node.
 func (l *Library) numaNode(device nvml.Device) int {
 	const maxNodes = 1024
-	if l.has("nvmlDeviceGetMemoryAffinity") {
+	if l.hasFunction("nvmlDeviceGetMemoryAffinity") {
 		words, ret := device.GetMemoryAffinity(maxNodes, nvml.AFFINITY_SCOPE_NODE)
 		if ret == nvml.SUCCESS {
 			for i, word := range words {
@@ -162,7 +162,7 @@ func (l *Library) numaNode(device nvml.Device) int {
 
 // ownNUMANode returns the NUMA node of the GPU's own memory, or -1 if the kernel does not manage that memory.
 func (l *Library) ownNUMANode(device nvml.Device) int {
-	if l.has("nvmlDeviceGetNumaNodeId") {
+	if l.hasFunction("nvmlDeviceGetNumaNodeId") {
 		if node, ret := device.GetNumaNodeId(); ret == nvml.SUCCESS {
 			return node
 		}

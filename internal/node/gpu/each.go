@@ -2,8 +2,8 @@ package gpu
 
 import "time"
 
-// queryAll runs query for n GPUs concurrently, and returns the results that arrive within the timeout, keyed by i. A
-// call that hangs in NVML is abandoned, and does not delay the others.
+// queryAll calls query(i) concurrently for each of n GPUs. It returns the results that arrive within timeLimit, keyed
+// by i. A call that hangs in NVML is abandoned, and does not delay the others.
 func queryAll[T any](n int, timeLimit time.Duration, query func(i int) T) map[int]T {
 	type answer struct {
 		i     int

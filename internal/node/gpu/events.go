@@ -67,13 +67,14 @@ func (l *Library) Events(gpus []GPU) (*Events, error) {
 	return e, nil
 }
 
+// registration is the result of subscribing to one GPU's events.
 type registration struct {
 	device nvml.Device
 	err    error
 }
 
 func (l *Library) register(set nvml.EventSet, g GPU) registration {
-	device, err := l.handle(g.UUID)
+	device, err := l.deviceOf(g.UUID)
 	if err != nil {
 		return registration{err: err}
 	}

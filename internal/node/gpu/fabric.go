@@ -19,15 +19,15 @@ const (
 // fabric reads the fabric state through the newest function that the driver has.
 func (l *Library) fabric(device nvml.Device) Fabric {
 	switch {
-	case l.has("nvmlDeviceGetGpuFabricInfo_v4"):
+	case l.hasFunction("nvmlDeviceGetGpuFabricInfo_v4"):
 		if info, ret := device.GetGpuFabricInfo_v4(); ret == nvml.SUCCESS {
 			return fabricOf(info.State, info.Status, info.HealthMask)
 		}
-	case l.has("nvmlDeviceGetGpuFabricInfoV"):
+	case l.hasFunction("nvmlDeviceGetGpuFabricInfoV"):
 		if info, ret := device.GetGpuFabricInfoV().V2(); ret == nvml.SUCCESS {
 			return fabricOf(info.State, info.Status, info.HealthMask)
 		}
-	case l.has("nvmlDeviceGetGpuFabricInfo"):
+	case l.hasFunction("nvmlDeviceGetGpuFabricInfo"):
 		if info, ret := device.GetGpuFabricInfo(); ret == nvml.SUCCESS {
 			return fabricOf(info.State, info.Status, 0)
 		}
@@ -36,8 +36,9 @@ func (l *Library) fabric(device nvml.Device) Fabric {
 }
 
 // fabricOf interprets the fabric info using nvml.h's constants. Each kind of problem has a bit field in the mask, in
-// which 0 means that the GPU does not report it. Degraded bandwidth is not a fault here: the fabric's operator may
-// intend it, and lost links are detected separately.
+// which 0 means that the GPU does not report it.
+//
+// Degraded bandwidth does not count as a fault. The fabric's operator may intend it, and lost links are detected separately.
 func fabricOf(state uint8, status, mask uint32) Fabric {
 	bits := func(shift, width uint32) uint32 { return mask >> shift & width }
 	switch {

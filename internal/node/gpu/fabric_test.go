@@ -24,7 +24,7 @@ func (unregisteredDevice) GetGpuFabricInfo() (nvml.GpuFabricInfo, nvml.Return) {
 	return nvml.GpuFabricInfo{State: nvml.GPU_FABRIC_STATE_IN_PROGRESS}, nvml.SUCCESS
 }
 
-func TestFabricStateOnAnOldDriver(t *testing.T) {
+func TestFabric_ReadsStateFromOldDriver(t *testing.T) {
 	l := &Library{api: oldDriver{}}
 	if got := l.fabric(unregisteredDevice{}); got != FabricWaiting {
 		t.Errorf("fabric state %d, want FabricWaiting", got)

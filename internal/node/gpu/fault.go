@@ -28,7 +28,7 @@ const (
 type mockState struct {
 	lost      bool
 	action    RecoveryAction
-	processes map[int]uint64 // memory in MiB by PID
+	processes map[int]uint64 // memory in MiB, keyed by PID
 	heldMiB   uint64
 	// loadPercent is nil unless a line has fixed the utilization.
 	loadPercent *int
@@ -59,9 +59,9 @@ type mockEvent struct {
 	xid  uint64 // set only for an XID event
 }
 
-// faults tails a fault file. Its state results from applying the file's lines in order, so every process that reads
-// the file sees the same state.
-type faults struct {
+// faultFile tails a fault file, whose format the package comment describes. Its state results from applying the
+// file's lines in order, so every process that reads the file sees the same state.
+type faultFile struct {
 	path string
 	log  hclog.Logger
 
@@ -78,8 +78,8 @@ type faults struct {
 	dropped int
 }
 
-func newFaults(path string, gpus int, log hclog.Logger) *faults {
-	f := &faults{path: path, log: log, states: make([]mockState, gpus)}
+func newFaultFile(path string, gpus int, log hclog.Logger) *faultFile {
+	f := &faultFile{path: path, log: log, states: make([]mockState, gpus)}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.refresh()
@@ -87,7 +87,7 @@ func newFaults(path string, gpus int, log hclog.Logger) *faults {
 }
 
 // state returns a copy of a GPU's current state.
-func (f *faults) state(gpu int) mockState {
+func (f *faultFile) state(gpu int) mockState {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.refresh()
@@ -96,8 +96,8 @@ func (f *faults) state(gpu int) mockState {
 	return s
 }
 
-// end returns the cursor position after the last event so far.
-func (f *faults) end() int {
+// endCursor returns the cursor position after the last event so far.
+func (f *faultFile) endCursor() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.refresh()
@@ -105,7 +105,7 @@ func (f *faults) end() int {
 }
 
 // next returns the event at the cursor, if any, and advances the cursor.
-func (f *faults) next(cursor *int) (mockEvent, bool) {
+func (f *faultFile) next(cursor *int) (mockEvent, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.refresh()
@@ -122,7 +122,7 @@ func (f *faults) next(cursor *int) (mockEvent, bool) {
 }
 
 // refresh applies the lines that were appended to the file.
-func (f *faults) refresh() {
+func (f *faultFile) refresh() {
 	if f.path == "" {
 		return
 	}
@@ -136,7 +136,7 @@ func (f *faults) refresh() {
 	}
 }
 
-func (f *faults) read() error {
+func (f *faultFile) read() error {
 	info, err := os.Stat(f.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		if f.file != nil {
@@ -179,7 +179,7 @@ func (f *faults) read() error {
 }
 
 // reset discards all faults and the read position.
-func (f *faults) reset() {
+func (f *faultFile) reset() {
 	f.states = make([]mockState, len(f.states))
 	f.file = nil
 	f.offset = 0
@@ -189,50 +189,50 @@ func (f *faults) reset() {
 // faultForms lists the valid line formats of a fault file. Uppercase words are placeholders for values.
 var faultForms = []struct {
 	form  string
-	apply func(f *faults, v faultValues)
+	apply func(f *faultFile, v faultValues)
 }{
-	{"xid CODE gpu INDEX", func(f *faults, v faultValues) { f.xid(v.gpu, v.code, effectOf(v.code)) }},
-	{"xid CODE gpu INDEX action ACTION", func(f *faults, v faultValues) {
-		f.xid(v.gpu, v.code, func(s *mockState) { s.action = v.action })
+	{"xid CODE gpu INDEX", func(f *faultFile, v faultValues) { f.raiseXID(v.gpu, v.code, effectOf(v.code)) }},
+	{"xid CODE gpu INDEX action ACTION", func(f *faultFile, v faultValues) {
+		f.raiseXID(v.gpu, v.code, func(s *mockState) { s.action = v.action })
 	}},
-	{"action ACTION gpu INDEX", func(f *faults, v faultValues) { f.states[v.gpu].action = v.action }},
-	{"recover gpu INDEX", func(f *faults, v faultValues) { f.recover(v.gpu) }},
-	{"recover all", func(f *faults, _ faultValues) {
+	{"action ACTION gpu INDEX", func(f *faultFile, v faultValues) { f.states[v.gpu].action = v.action }},
+	{"recover gpu INDEX", func(f *faultFile, v faultValues) { f.recover(v.gpu) }},
+	{"recover all", func(f *faultFile, _ faultValues) {
 		for gpu := range f.states {
 			f.recover(gpu)
 		}
 	}},
-	{"process gpu INDEX pid PID memory MEMORY", func(f *faults, v faultValues) {
+	{"process gpu INDEX pid PID memory MEMORY", func(f *faultFile, v faultValues) {
 		if f.states[v.gpu].processes == nil {
 			f.states[v.gpu].processes = map[int]uint64{}
 		}
 		f.states[v.gpu].processes[v.pid] = v.memoryMiB
 	}},
-	{"exit gpu INDEX pid PID", func(f *faults, v faultValues) { delete(f.states[v.gpu].processes, v.pid) }},
-	{"hold gpu INDEX memory MEMORY", func(f *faults, v faultValues) { f.states[v.gpu].heldMiB = v.memoryMiB }},
-	{"load PERCENT gpu INDEX", func(f *faults, v faultValues) { f.states[v.gpu].loadPercent = &v.percent }},
-	{"throttle REASON gpu INDEX", func(f *faults, v faultValues) { f.states[v.gpu].throttle = v.throttle }},
-	{"ecc gpu INDEX", func(f *faults, v faultValues) {
+	{"exit gpu INDEX pid PID", func(f *faultFile, v faultValues) { delete(f.states[v.gpu].processes, v.pid) }},
+	{"hold gpu INDEX memory MEMORY", func(f *faultFile, v faultValues) { f.states[v.gpu].heldMiB = v.memoryMiB }},
+	{"load PERCENT gpu INDEX", func(f *faultFile, v faultValues) { f.states[v.gpu].loadPercent = &v.percent }},
+	{"throttle REASON gpu INDEX", func(f *faultFile, v faultValues) { f.states[v.gpu].throttle = v.throttle }},
+	{"ecc gpu INDEX", func(f *faultFile, v faultValues) {
 		f.states[v.gpu].memoryErrors++
 		f.emit(mockEvent{gpu: v.gpu, kind: nvml.EventTypeDoubleBitEccError})
 	}},
-	{"remap pending gpu INDEX", func(f *faults, v faultValues) {
+	{"remap pending gpu INDEX", func(f *faultFile, v faultValues) {
 		f.states[v.gpu].remappedRows++
 		f.states[v.gpu].remapPending = true
 		f.emit(mockEvent{gpu: v.gpu, kind: nvml.EventTypeDramRetirementEvent})
 	}},
-	{"remap failed gpu INDEX", func(f *faults, v faultValues) {
+	{"remap failed gpu INDEX", func(f *faultFile, v faultValues) {
 		f.states[v.gpu].remapFailed = true
 		f.emit(mockEvent{gpu: v.gpu, kind: nvml.EventTypeDramRetirementFailure})
 	}},
-	{"nvlink down gpu INDEX", func(f *faults, v faultValues) { f.states[v.gpu].linksDown++ }},
-	{"nvlink flap gpu INDEX", func(f *faults, v faultValues) { f.states[v.gpu].linkRecoveries++ }},
-	{"fabric down gpu INDEX", func(f *faults, v faultValues) { f.states[v.gpu].fabricDown = true }},
-	{"mig gpu INDEX", func(f *faults, v faultValues) {
+	{"nvlink down gpu INDEX", func(f *faultFile, v faultValues) { f.states[v.gpu].linksDown++ }},
+	{"nvlink flap gpu INDEX", func(f *faultFile, v faultValues) { f.states[v.gpu].linkRecoveries++ }},
+	{"fabric down gpu INDEX", func(f *faultFile, v faultValues) { f.states[v.gpu].fabricDown = true }},
+	{"mig gpu INDEX", func(f *faultFile, v faultValues) {
 		f.states[v.gpu].mig = true
 		f.emit(mockEvent{gpu: v.gpu, kind: nvml.EventMigConfigChange})
 	}},
-	{"hang gpu INDEX", func(f *faults, v faultValues) { f.states[v.gpu].hung = true }},
+	{"hang gpu INDEX", func(f *faultFile, v faultValues) { f.states[v.gpu].hung = true }},
 }
 
 // throttleBits maps the throttle reasons of a fault file to NVML's bits. As on real hardware, each specific reason
@@ -258,12 +258,13 @@ func effectOf(xid uint64) func(*mockState) {
 	}
 }
 
-func (f *faults) xid(gpu int, xid uint64, effect func(*mockState)) {
+// raiseXID applies effect to a GPU's state, and emits the XID event.
+func (f *faultFile) raiseXID(gpu int, xid uint64, effect func(*mockState)) {
 	effect(&f.states[gpu])
 	f.emit(mockEvent{gpu: gpu, kind: nvml.EventTypeXidCriticalError, xid: xid})
 }
 
-func (f *faults) emit(e mockEvent) {
+func (f *faultFile) emit(e mockEvent) {
 	f.events = append(f.events, e)
 	if extra := len(f.events) - maxFaultEvents; extra > 0 {
 		f.events = slices.Delete(f.events, 0, extra)
@@ -272,8 +273,8 @@ func (f *faults) emit(e mockEvent) {
 }
 
 // recover clears a GPU's faults. It keeps the GPU's processes, held memory and remapped row count.
-func (f *faults) recover(gpu int) {
-	f.xid(gpu, xidRecoveryAction, func(s *mockState) {
+func (f *faultFile) recover(gpu int) {
+	f.raiseXID(gpu, xidRecoveryAction, func(s *mockState) {
 		*s = mockState{processes: s.processes, heldMiB: s.heldMiB, remappedRows: s.remappedRows}
 	})
 }
@@ -288,7 +289,8 @@ type faultValues struct {
 	throttle  uint64
 }
 
-func (f *faults) apply(line string) error {
+// apply parses one line of the fault file, and changes the simulated GPUs accordingly.
+func (f *faultFile) apply(line string) error {
 	words := strings.Fields(line)
 	if len(words) == 0 || strings.HasPrefix(words[0], "#") {
 		return nil
@@ -300,7 +302,7 @@ func (f *faults) apply(line string) error {
 		if !matches(form, words) {
 			continue
 		}
-		v, err := f.values(form, words)
+		v, err := f.parseValues(form, words)
 		if err != nil {
 			return err
 		}
@@ -310,13 +312,13 @@ func (f *faults) apply(line string) error {
 	return fmt.Errorf("expected one of %s", strings.Join(forms, ", "))
 }
 
-func isValue(word string) bool { return word == strings.ToUpper(word) }
+func isPlaceholder(word string) bool { return word == strings.ToUpper(word) }
 
 func matches(form, words []string) bool {
-	return slices.EqualFunc(form, words, func(expected, word string) bool { return isValue(expected) || expected == word })
+	return slices.EqualFunc(form, words, func(expected, word string) bool { return isPlaceholder(expected) || expected == word })
 }
 
-func (f *faults) values(form, words []string) (faultValues, error) {
+func (f *faultFile) parseValues(form, words []string) (faultValues, error) {
 	var v faultValues
 	for i, kind := range form {
 		word := words[i]

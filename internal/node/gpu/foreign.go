@@ -10,15 +10,16 @@ import (
 )
 
 const (
-	// scanInterval is how often a GPU's memory is read. Its processes are listed only if that
-	// has changed, and at least every listInterval.
+	// scanInterval is how often a GPU's memory use is read. The GPU's processes are listed when its memory use has
+	// changed, and otherwise every listInterval.
 	scanInterval = 2 * time.Second
 	listInterval = 30 * time.Second
 	// kernelListInterval replaces both intervals if the kernel manages the GPU's memory, because memory use then says
-	// nothing about processes. A listing costs four calls, so the call rate is the same.
+	// nothing about processes. A listing costs four NVML calls, so listing at this interval costs as much as reading
+	// the memory use every scanInterval.
 	kernelListInterval = 4 * scanInterval
-	// maxNamed is the maximum number of processes named in a ForeignUse.Reason.
-	maxNamed = 4
+	// maxNamedProcesses is the maximum number of processes named in a ForeignUse.Reason.
+	maxNamedProcesses = 4
 )
 
 // Origin classifies a process by who started it.
@@ -56,7 +57,9 @@ func (m *Monitor) watchForeignUse(ctx context.Context, s *foreignScanner) {
 	tick := time.NewTicker(scanInterval)
 	defer tick.Stop()
 	for ctx.Err() == nil {
-		if before := s.use; s.scan(time.Now()) != before {
+		before := s.use
+		after := s.scan(time.Now())
+		if after != before {
 			select {
 			case m.foreignReports <- foreignReport{s.gpu.UUID, s.use}:
 			case <-ctx.Done():
@@ -69,21 +72,22 @@ func (m *Monitor) watchForeignUse(ctx context.Context, s *foreignScanner) {
 	}
 }
 
-// foreignScanner tracks the foreign use of one GPU. It reports a holder only after two consecutive scans have found
-// it, because a process that is exiting can no longer be identified.
+// foreignScanner tracks the foreign use of one GPU. A holder is a process that keeps gangs off the GPU (see
+// Usage.Holders). The scanner reports a holder only after two consecutive scans have found it, because a process that
+// is exiting can no longer be identified.
 type foreignScanner struct {
 	library *Library
 	inspect Inspector
 	gpu     GPU
 
-	use       ForeignUse
-	described time.Time
+	use         ForeignUse
+	describedAt time.Time
 	// suspects are the possibly foreign holders in the last listing. reported are the holders that the use field describes.
 	suspects, reported []suspect
-	// own holds the PIDs with OriginNomad in the last listing.
-	own     []int
-	usedMiB uint64
-	listed  time.Time
+	// nomadPIDs holds the PIDs that had OriginNomad in the last listing. They are not inspected again.
+	nomadPIDs []int
+	usedMiB   uint64
+	listedAt  time.Time
 
 	kernelManaged bool
 }
@@ -100,14 +104,14 @@ func (s suspect) same(other suspect) bool { return s.PID == other.PID && s.origi
 // scan returns the GPU's current foreign use. If the GPU does not respond, it returns the previous result.
 func (s *foreignScanner) scan(now time.Time) ForeignUse {
 	settled := slices.EqualFunc(s.suspects, s.reported, suspect.same)
-	if settled && s.kernelManaged && now.Sub(s.listed) < kernelListInterval {
+	if settled && s.kernelManaged && now.Sub(s.listedAt) < kernelListInterval {
 		return s.use
 	}
 	h, usage, err := s.library.findResponsive(s.gpu.UUID)
 	if err != nil {
 		return s.use
 	}
-	if settled && !s.kernelManaged && usage.UsedMiB == s.usedMiB && now.Sub(s.listed) < listInterval {
+	if settled && !s.kernelManaged && usage.UsedMiB == s.usedMiB && now.Sub(s.listedAt) < listInterval {
 		return s.use
 	}
 	usage, err = s.library.withProcesses(h, usage)
@@ -116,33 +120,33 @@ func (s *foreignScanner) scan(now time.Time) ForeignUse {
 	}
 	s.usedMiB = usage.UsedMiB
 	s.kernelManaged = usage.KernelManaged
-	s.listed = now
+	s.listedAt = now
 	previous := s.suspects
 	s.identify(usage)
 	confirmed := slices.DeleteFunc(slices.Clone(s.suspects), func(found suspect) bool {
 		return !slices.ContainsFunc(previous, func(p suspect) bool { return p.PID == found.PID })
 	})
 	// Each change is sent to the leader, so the memory figures are refreshed only every listInterval.
-	if !slices.EqualFunc(confirmed, s.reported, suspect.same) || now.Sub(s.described) >= listInterval {
+	if !slices.EqualFunc(confirmed, s.reported, suspect.same) || now.Sub(s.describedAt) >= listInterval {
 		s.use = describeUse(s.gpu, confirmed)
 		s.reported = confirmed
-		s.described = now
+		s.describedAt = now
 	}
 	return s.use
 }
 
-// identify sorts the holders into own and suspects.
+// identify classifies each holder, and stores it in either nomadPIDs or suspects.
 func (s *foreignScanner) identify(usage Usage) {
-	wasOwn := s.own
-	s.own = nil
+	previousNomadPIDs := s.nomadPIDs
+	s.nomadPIDs = nil
 	s.suspects = nil
 	for _, p := range usage.Holders() {
 		found := suspect{Process: p, origin: OriginNomad}
-		if !slices.Contains(wasOwn, p.PID) {
+		if !slices.Contains(previousNomadPIDs, p.PID) {
 			found.origin, found.name = s.inspect(p.PID, s.gpu.UUID)
 		}
 		if found.origin == OriginNomad {
-			s.own = append(s.own, p.PID)
+			s.nomadPIDs = append(s.nomadPIDs, p.PID)
 		} else {
 			s.suspects = append(s.suspects, found)
 		}
@@ -186,7 +190,7 @@ func anyForeign(holders []suspect) bool {
 
 func nameHolders(holders []suspect) string {
 	var names []string
-	for _, h := range holders[:min(len(holders), maxNamed)] {
+	for _, h := range holders[:min(len(holders), maxNamedProcesses)] {
 		name := fmt.Sprintf("PID %d", h.PID)
 		if h.name != "" {
 			name += " (" + h.name + ")"
@@ -196,7 +200,7 @@ func nameHolders(holders []suspect) string {
 		}
 		names = append(names, name)
 	}
-	if more := len(holders) - maxNamed; more > 0 {
+	if more := len(holders) - maxNamedProcesses; more > 0 {
 		names = append(names, fmt.Sprintf("and %d more", more))
 	}
 	return strings.Join(names, ", ")

@@ -17,21 +17,21 @@ func FuzzFaults(f *testing.F) {
 	f.Add(all)
 	f.Add("xid -1 gpu 8\nhold gpu 0 memory 99999999999MiB\nthrottle none gpu 01\n")
 	f.Fuzz(func(t *testing.T, text string) {
-		faulty := newFaults("", 2, hclog.NewNullLogger())
+		faulty := newFaultFile("", 2, hclog.NewNullLogger())
 		for line := range strings.Lines(text) {
 			if err := faulty.apply(line); err != nil && err.Error() == "" {
-				t.Errorf("%q is refused without a word", line)
+				t.Errorf("%q was rejected with an empty error message", line)
 			}
 		}
 		if len(faulty.events) > maxFaultEvents {
-			t.Errorf("%d events wait", len(faulty.events))
+			t.Errorf("%d events are buffered, want at most maxFaultEvents", len(faulty.events))
 		}
 		if err := faulty.apply("recover all"); err != nil {
 			t.Fatal(err)
 		}
 		for gpu, s := range faulty.states {
 			if s.lost || s.hung || s.mig || s.fabricDown || s.remapFailed || s.remapPending || s.throttle != 0 || s.action != 0 {
-				t.Errorf("GPU %d has recovered, and is %+v", gpu, s)
+				t.Errorf("GPU %d after recovery = %+v, want no faults", gpu, s)
 			}
 		}
 	})

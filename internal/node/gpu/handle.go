@@ -82,8 +82,8 @@ func (l *Library) findByIndex(uuid string) nvml.Device {
 	return nil
 }
 
-// handle is find for callers that need only NVML's handle.
-func (l *Library) handle(uuid string) (nvml.Device, error) {
+// deviceOf returns NVML's handle for the GPU with this UUID.
+func (l *Library) deviceOf(uuid string) (nvml.Device, error) {
 	h, err := l.find(uuid)
 	if err != nil {
 		return nil, err
@@ -106,8 +106,9 @@ func (l *Library) findResponsive(uuid string) (*handle, Usage, error) {
 	return h, usage, nil
 }
 
-// linkSweep is how often a count also queries the link numbers that have never responded.
-const linkSweep = time.Minute
+// linkSweepInterval is how often a count of NVLinks queries all link numbers. The counts in between skip the numbers
+// that have never responded.
+const linkSweepInterval = time.Minute
 
 // linkCount is the last count of a GPU's NVLinks. Each link costs a call, for which the kernel
 // module may lock all GPUs.
@@ -116,16 +117,16 @@ type linkCount struct {
 	active int
 	// present has a bit set for each link that has ever responded.
 	present uint64
-	// swept is when all link numbers were last queried. It is zero before the first count.
-	swept time.Time
+	// sweptAt is when all link numbers were last queried. It is zero before the first count.
+	sweptAt time.Time
 }
 
 // countActiveLinks queries the GPU's NVLinks, and returns and caches the number that are up.
 func (h *handle) countActiveLinks() int {
 	c := h.lastLinkCount()
-	sweep := time.Since(c.swept) >= linkSweep
+	sweep := time.Since(c.sweptAt) >= linkSweepInterval
 	if sweep {
-		c.swept = time.Now()
+		c.sweptAt = time.Now()
 	}
 	c.active = Unknown
 	for link := range nvml.NVLINK_MAX_LINKS {
@@ -150,7 +151,7 @@ func (h *handle) countActiveLinks() int {
 
 // activeLinks returns the link count of the last probe, or counts the links if there was no probe.
 func (h *handle) activeLinks() int {
-	if c := h.lastLinkCount(); !c.swept.IsZero() {
+	if c := h.lastLinkCount(); !c.sweptAt.IsZero() {
 		return c.active
 	}
 	return h.countActiveLinks()

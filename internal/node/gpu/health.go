@@ -13,13 +13,13 @@ import (
 type Policy struct {
 	// Poll is the probe interval for a GPU whose events are watched. PollUnwatched is the interval for any other GPU.
 	Poll, PollUnwatched time.Duration
-	// Retry is the delay between a fault and the first probe. It doubles, up to RetryMax, with each failed probe, and
-	// with each fault that follows the previous one within RepeatWindow.
+	// Retry is the delay between a fault and the first probe. The delay doubles with each failed probe, and with each
+	// fault that follows the previous one within RepeatWindow. It never exceeds RetryMax.
 	Retry, RetryMax time.Duration
 	RepeatWindow    time.Duration
-	// ProbesWithoutAction is the number of consecutive successful probes required if the driver cannot report a
-	// recovery action. A response alone is weak evidence that the GPU needs no reset. If the driver reports the
-	// action, one probe is enough.
+	// ProbesWithoutAction is the number of consecutive successful probes that return a GPU to service if the driver
+	// cannot report a recovery action. Several are needed, because a GPU that responds may still need a reset. If the
+	// driver reports the action, one probe is enough.
 	ProbesWithoutAction int
 }
 
@@ -90,14 +90,14 @@ type gpuState struct {
 	// Policy.RepeatWindow of the next.
 	faultedAt   time.Time
 	repeats     int
-	retry       time.Duration
+	retryDelay  time.Duration
 	cleanProbes int
 	nextProbe   time.Time
 	// lastEventAt is the time of the GPU's last event. The results of probes that started earlier are stale.
 	lastEventAt time.Time
 	// actionChanged is set from an XID 154 until a probe has read the driver's recovery action.
 	actionChanged bool
-	// listedLinks is how many NVLinks were up when this GPU last caused a new listing.
+	// listedLinks is how many NVLinks were up when a probe of this GPU last caused all GPUs to be listed again.
 	listedLinks int
 	// unresponsive is set while the last probe has timed out.
 	unresponsive bool
@@ -139,16 +139,16 @@ func NewHealth(gpus []GPU, policy Policy) *Health {
 // starting a gang on a broken one.
 func (h *Health) RecordXID(now time.Time, uuid string, xid uint64) []Record {
 	var records []Record
-	for _, c := range h.lookupOrAll(uuid) {
-		c.lastEventAt = now
-		r := Record{At: now, UUID: c.gpu.UUID, XID: xid, Class: ClassOf(xid)}
-		if r.Class == ClassSecondary && now.Sub(c.lastXID.At) <= secondaryWindow {
-			r.Cause = c.lastXID.XID
+	for _, g := range h.lookupOrAll(uuid) {
+		g.lastEventAt = now
+		r := Record{At: now, UUID: g.gpu.UUID, XID: xid, Class: ClassOf(xid)}
+		if r.Class == ClassSecondary && now.Sub(g.lastXID.At) <= secondaryWindow {
+			r.Cause = g.lastXID.XID
 		} else {
-			c.lastXID = r
+			g.lastXID = r
 		}
 		records = append(records, r)
-		h.apply(now, c, r)
+		h.apply(now, g, r)
 	}
 	return records
 }
@@ -156,99 +156,99 @@ func (h *Health) RecordXID(now time.Time, uuid string, xid uint64) []Record {
 // secondaryWindow is how long after an error a secondary XID is attributed to it.
 const secondaryWindow = 10 * time.Second
 
-func (h *Health) apply(now time.Time, c *gpuState, r Record) {
+func (h *Health) apply(now time.Time, g *gpuState, r Record) {
 	switch r.Class {
 	case ClassApplication, ClassObserve, ClassSecondary:
 		// The GPU's health is unchanged. After a memory error, probe immediately in case a row needs remapping.
 		if r.XID == xidContainedECC || r.XID == xidRowRemapped {
-			c.eccExpected = true
-			c.nextProbe = now
+			g.eccExpected = true
+			g.nextProbe = now
 		}
 	case ClassRecoveryAction:
-		c.actionChanged = true
-		c.nextProbe = now
+		g.actionChanged = true
+		g.nextProbe = now
 	default:
-		f := faultOf(c.gpu, r)
-		f.nonFatal = ambiguous(r.XID) && (c.fault == nil || c.fault.nonFatal)
-		h.fail(now, c, f)
+		f := faultOf(g.gpu, r)
+		f.nonFatal = isAmbiguous(r.XID) && (g.fault == nil || g.fault.nonFatal)
+		h.fail(now, g, f)
 	}
 }
 
 // Suspect makes a GPU due for a probe, after an event without an XID. An empty uuid means all GPUs.
 func (h *Health) Suspect(now time.Time, uuid string) {
-	for _, c := range h.lookupOrAll(uuid) {
-		c.lastEventAt = now
-		c.nextProbe = now
+	for _, g := range h.lookupOrAll(uuid) {
+		g.lastEventAt = now
+		g.nextProbe = now
 	}
 }
 
 // Watch records which GPUs' events are delivered from now on. All GPUs become due for a probe, because earlier events
 // may have been missed.
 func (h *Health) Watch(now time.Time, watched func(uuid string) bool) {
-	for _, c := range h.states {
-		c.watched = watched(c.gpu.UUID)
-		c.lastEventAt = now
-		c.nextProbe = now
+	for _, g := range h.states {
+		g.watched = watched(g.gpu.UUID)
+		g.lastEventAt = now
+		g.nextProbe = now
 	}
 }
 
 // RecordProbe applies the result of a probe that began at started. If an event has arrived since then, the result is
 // dropped and the GPU stays due.
 func (h *Health) RecordProbe(now, started time.Time, uuid string, p Probe) {
-	for _, c := range h.states {
-		if c.gpu.UUID != uuid || started.Before(c.lastEventAt) {
+	for _, g := range h.states {
+		if g.gpu.UUID != uuid || started.Before(g.lastEventAt) {
 			continue
 		}
-		f := h.diagnose(c, p)
+		f := h.diagnose(g, p)
 		if p.Err == nil {
-			c.needsReplacement = p.RemapFailed
-			c.memoryErrors = p.MemoryErrors
-			c.linkRecoveries = p.LinkRecoveries
-			c.eccExpected = false
+			g.needsReplacement = p.RemapFailed
+			g.memoryErrors = p.MemoryErrors
+			g.linkRecoveries = p.LinkRecoveries
+			g.eccExpected = false
 		}
-		c.actionChanged = false
-		c.unresponsive = p.timedOut()
+		g.actionChanged = false
+		g.unresponsive = p.timedOut()
 		switch {
-		case c.fault == nil && f == nil:
-			c.nextProbe = now.Add(h.interval(c))
-		case c.fault == nil:
-			h.fail(now, c, *f)
+		case g.fault == nil && f == nil:
+			g.nextProbe = now.Add(h.pollInterval(g))
+		case g.fault == nil:
+			h.fail(now, g, *f)
 		case f == nil:
-			h.handleCleanProbe(now, c, p)
+			h.handleCleanProbe(now, g, p)
 		default:
-			h.handleFailedProbe(now, c, *f)
+			h.handleFailedProbe(now, g, *f)
 		}
 	}
 }
 
 // diagnose returns the most severe fault in a probe result, or nil. Speed is not considered: a GPU that is hot or
 // short of power is slow, but works.
-func (h *Health) diagnose(c *gpuState, p Probe) *fault {
+func (h *Health) diagnose(g *gpuState, p Probe) *fault {
 	var f fault
 	switch {
 	case p.timedOut():
-		f = faultOfTimeout(c.gpu, p.Err)
-		f.nonFatal = c.fault == nil || c.fault.nonFatal
+		f = faultOfTimeout(g.gpu, p.Err)
+		f.nonFatal = g.fault == nil || g.fault.nonFatal
 	case p.Err != nil:
-		f = faultOfProbeError(c.gpu, p.Err)
+		f = faultOfProbeError(g.gpu, p.Err)
 	case p.Action > ActionNone:
-		f = faultOfAction(c.gpu, p.Action)
-	case p.Action == ActionUnknown && c.actionChanged && c.fault == nil:
-		f = faultOfUnknownAction(c.gpu)
+		f = faultOfAction(g.gpu, p.Action)
+	case p.Action == ActionUnknown && g.actionChanged && g.fault == nil:
+		f = faultOfUnknownAction(g.gpu)
 	case p.RemapFailed:
-		f = faultOfFailedRemap(c.gpu)
+		f = faultOfFailedRemap(g.gpu)
 	case p.RemapPending:
-		f = faultOfPendingRemap(c.gpu)
+		f = faultOfPendingRemap(g.gpu)
 	case p.MIG:
-		f = faultOfMIG(c.gpu)
-	case increased(c.memoryErrors, p.MemoryErrors) && !c.eccExpected:
-		f = faultOfMemoryErrors(c.gpu, p.MemoryErrors)
-	case p.Fabric == FabricWaiting && h.needsFabric(c, p), p.Fabric > FabricWaiting:
-		f = faultOfFabric(c.gpu, p.Fabric)
-	case p.NVLinks != Unknown && p.NVLinks < c.gpu.NVLinks:
-		f = faultOfLostLinks(c.gpu, p.NVLinks)
-	case increased(c.linkRecoveries, p.LinkRecoveries):
-		f = faultOfLinkRecoveries(c.gpu, p.LinkRecoveries)
+		f = faultOfMIG(g.gpu)
+	case increased(g.memoryErrors, p.MemoryErrors) && !g.eccExpected:
+		f = faultOfMemoryErrors(g.gpu, p.MemoryErrors)
+	case p.Fabric == FabricWaiting && h.needsFabric(g, p), p.Fabric > FabricWaiting:
+		f = faultOfFabric(g.gpu, p.Fabric)
+	case p.NVLinks != Unknown && p.NVLinks < g.gpu.NVLinks:
+		f = faultOfLostLinks(g.gpu, p.NVLinks)
+	case increased(g.linkRecoveries, p.LinkRecoveries):
+		f = faultOfLinkRecoveries(g.gpu, p.LinkRecoveries)
 	default:
 		return nil
 	}
@@ -264,69 +264,69 @@ func (p Probe) timedOut() bool {
 func increased(from, to int64) bool { return from != Unknown && to > from }
 
 // handleCleanProbe returns an unhealthy GPU to service once enough probes have found no fault.
-func (h *Health) handleCleanProbe(now time.Time, c *gpuState, p Probe) {
-	c.cleanProbes++
+func (h *Health) handleCleanProbe(now time.Time, g *gpuState, p Probe) {
+	g.cleanProbes++
 	needed := 1
 	if p.Action == ActionUnknown {
 		needed = h.policy.ProbesWithoutAction
 	}
-	if c.cleanProbes < needed {
-		c.nextProbe = now.Add(c.retry)
+	if g.cleanProbes < needed {
+		g.nextProbe = now.Add(g.retryDelay)
 		return
 	}
-	c.fault = nil
-	c.nextProbe = now.Add(h.interval(c))
+	g.fault = nil
+	g.nextProbe = now.Add(h.pollInterval(g))
 }
 
-func (h *Health) handleFailedProbe(now time.Time, c *gpuState, f fault) {
-	c.cleanProbes = 0
-	h.escalate(c, f)
-	c.retry = min(2*c.retry, h.policy.RetryMax)
-	c.nextProbe = now.Add(c.retry)
+func (h *Health) handleFailedProbe(now time.Time, g *gpuState, f fault) {
+	g.cleanProbes = 0
+	h.escalate(g, f)
+	g.retryDelay = min(2*g.retryDelay, h.policy.RetryMax)
+	g.nextProbe = now.Add(g.retryDelay)
 }
 
 // fail records a new fault of a GPU, which may already be unhealthy, and schedules the next probe.
-func (h *Health) fail(now time.Time, c *gpuState, f fault) {
-	if !c.faultedAt.IsZero() && now.Sub(c.faultedAt) < h.policy.RepeatWindow {
-		c.repeats++
+func (h *Health) fail(now time.Time, g *gpuState, f fault) {
+	if !g.faultedAt.IsZero() && now.Sub(g.faultedAt) < h.policy.RepeatWindow {
+		g.repeats++
 	} else {
-		c.repeats = 0
+		g.repeats = 0
 	}
-	c.faultedAt = now
-	c.cleanProbes = 0
-	c.retry = h.policy.Retry
-	for range c.repeats {
-		c.retry = min(2*c.retry, h.policy.RetryMax)
-		if c.retry == h.policy.RetryMax {
+	g.faultedAt = now
+	g.cleanProbes = 0
+	g.retryDelay = h.policy.Retry
+	for range g.repeats {
+		g.retryDelay = min(2*g.retryDelay, h.policy.RetryMax)
+		if g.retryDelay == h.policy.RetryMax {
 			break
 		}
 	}
-	c.nextProbe = now.Add(c.retry)
-	if c.fault == nil {
-		c.fault = &f
+	g.nextProbe = now.Add(g.retryDelay)
+	if g.fault == nil {
+		g.fault = &f
 		return
 	}
-	h.escalate(c, f)
+	h.escalate(g, f)
 }
 
-// escalate replaces the current fault if the new one makes more GPUs unusable. With equal scopes the first fault
-// stays, because later ones are often its consequences, unless the first was found by a probe or only the new one is
-// fatal.
-func (h *Health) escalate(c *gpuState, f fault) {
-	turnsFatal := c.fault.nonFatal && !f.nonFatal
-	if f.scope > c.fault.scope || f.scope == c.fault.scope && (c.fault.fromProbe || turnsFatal) {
-		c.fault = &f
+// escalate replaces the current fault if the new one makes more GPUs unusable. If both have the same scope, the
+// current fault normally stays, because later faults are often its consequences. It is replaced only if a probe found
+// it, or if the new fault is fatal and the current one is not.
+func (h *Health) escalate(g *gpuState, f fault) {
+	turnsFatal := g.fault.nonFatal && !f.nonFatal
+	if f.scope > g.fault.scope || f.scope == g.fault.scope && (g.fault.fromProbe || turnsFatal) {
+		g.fault = &f
 	} else if turnsFatal {
-		c.fault.nonFatal = false
+		g.fault.nonFatal = false
 	}
 }
 
 // Due returns the UUIDs of the GPUs that are due for a probe, ordered by index.
 func (h *Health) Due(now time.Time) []string {
 	var due []string
-	for _, c := range h.states {
-		if !c.nextProbe.After(now) {
-			due = append(due, c.gpu.UUID)
+	for _, g := range h.states {
+		if !g.nextProbe.After(now) {
+			due = append(due, g.gpu.UUID)
 		}
 	}
 	return due
@@ -335,9 +335,9 @@ func (h *Health) Due(now time.Time) []string {
 // Next returns when the next probe is due, ignoring the GPUs that skip selects. The result is no later than latest.
 func (h *Health) Next(latest time.Time, skip func(uuid string) bool) time.Time {
 	next := latest
-	for _, c := range h.states {
-		if c.nextProbe.Before(next) && !skip(c.gpu.UUID) {
-			next = c.nextProbe
+	for _, g := range h.states {
+		if g.nextProbe.Before(next) && !skip(g.gpu.UUID) {
+			next = g.nextProbe
 		}
 	}
 	return next
@@ -346,41 +346,41 @@ func (h *Health) Next(latest time.Time, skip func(uuid string) bool) time.Time {
 // Statuses returns the status of each GPU, ordered by index.
 func (h *Health) Statuses() []Status {
 	statuses := make([]Status, 0, len(h.states))
-	for _, c := range h.states {
-		reason := h.reason(c)
-		failed := slices.ContainsFunc(h.states, c.failedBy)
-		statuses = append(statuses, Status{GPU: c.gpu, Healthy: reason == "", Reason: reason, Failed: failed, Unresponsive: c.unresponsive})
+	for _, g := range h.states {
+		reason := h.reason(g)
+		failed := slices.ContainsFunc(h.states, g.failedBy)
+		statuses = append(statuses, Status{GPU: g.gpu, Healthy: reason == "", Reason: reason, Failed: failed, Unresponsive: g.unresponsive})
 	}
 	return statuses
 }
 
-// failedBy reports whether other, which may be c, has a fatal fault that covers c.
-func (c *gpuState) failedBy(other *gpuState) bool {
+// failedBy reports whether other has a fatal fault whose scope includes g. other may be g itself.
+func (g *gpuState) failedBy(other *gpuState) bool {
 	f := other.fault
 	if f == nil || f.nonFatal {
 		return false
 	}
-	return other == c || f.scope == scopeNode || f.scope == scopeIsland && other.gpu.Island == c.gpu.Island
+	return other == g || f.scope == scopeNode || f.scope == scopeIsland && other.gpu.Island == g.gpu.Island
 }
 
 // reason returns why a GPU is unhealthy, or "". Its own fault takes precedence over the faults of other GPUs, which
 // are considered in index order.
-func (h *Health) reason(c *gpuState) string {
-	if c.fault != nil {
-		if c.needsReplacement {
-			return c.fault.ownReason + replacementAdvice(c.gpu)
+func (h *Health) reason(g *gpuState) string {
+	if g.fault != nil {
+		if g.needsReplacement {
+			return g.fault.ownReason + replacementAdvice(g.gpu)
 		}
-		return c.fault.ownReason
+		return g.fault.ownReason
 	}
 	for _, other := range h.states {
-		if other == c || other.fault == nil {
+		if other == g || other.fault == nil {
 			continue
 		}
 		switch other.fault.scope {
 		case scopeNode:
 			return other.fault.peerReason
 		case scopeIsland:
-			if other.gpu.Island == c.gpu.Island {
+			if other.gpu.Island == g.gpu.Island {
 				return other.fault.peerReason
 			}
 		}
@@ -388,8 +388,8 @@ func (h *Health) reason(c *gpuState) string {
 	return ""
 }
 
-func (h *Health) interval(c *gpuState) time.Duration {
-	if c.watched {
+func (h *Health) pollInterval(g *gpuState) time.Duration {
+	if g.watched {
 		return h.policy.Poll
 	}
 	return h.policy.PollUnwatched
@@ -397,9 +397,9 @@ func (h *Health) interval(c *gpuState) time.Duration {
 
 // lookupOrAll returns the GPU with this UUID, or all GPUs if none matches.
 func (h *Health) lookupOrAll(uuid string) []*gpuState {
-	for _, c := range h.states {
-		if c.gpu.UUID == uuid {
-			return []*gpuState{c}
+	for _, g := range h.states {
+		if g.gpu.UUID == uuid {
+			return []*gpuState{g}
 		}
 	}
 	return h.states

@@ -26,9 +26,9 @@ var testPolicy = Policy{
 	ProbesWithoutAction: 3,
 }
 
-var start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+var startTime = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
-func unhealthy(h *Health) []int {
+func unhealthyIndexes(h *Health) []int {
 	var indexes []int
 	for _, s := range h.Statuses() {
 		if !s.Healthy {
@@ -59,12 +59,12 @@ func TestXIDClasses(t *testing.T) {
 	for _, tt := range tests {
 		for _, xid := range tt.xids {
 			h := NewHealth(fourGPUs(), testPolicy)
-			records := h.RecordXID(start, "GPU-2", xid)
+			records := h.RecordXID(startTime, "GPU-2", xid)
 			if len(records) != 1 || records[0].Class != tt.class || records[0].UUID != "GPU-2" {
 				t.Errorf("XID %d: recorded %+v, want one of class %v", xid, records, tt.class)
 			}
-			if got := unhealthy(h); !slices.Equal(got, tt.bad) {
-				t.Errorf("XID %d: bad GPUs %v, want %v", xid, got, tt.bad)
+			if got := unhealthyIndexes(h); !slices.Equal(got, tt.bad) {
+				t.Errorf("XID %d: unhealthy GPUs = %v, want %v", xid, got, tt.bad)
 			}
 			for _, index := range tt.bad {
 				r := reason(h, index)
@@ -92,7 +92,7 @@ func TestHealth_ReasonsIncludeTheRemedy(t *testing.T) {
 	}
 	for _, tt := range tests {
 		h := NewHealth(fourGPUs(), testPolicy)
-		h.RecordXID(start, "GPU-2", tt.xid)
+		h.RecordXID(startTime, "GPU-2", tt.xid)
 		if r := reason(h, tt.index); !strings.Contains(r, tt.want) {
 			t.Errorf("XID %d on GPU 2, GPU %d: reason %q does not say %q", tt.xid, tt.index, r, tt.want)
 		}
@@ -113,19 +113,19 @@ func TestHealth_SecondaryXIDRecordsItsCause(t *testing.T) {
 	}
 	for _, tt := range tests {
 		h := NewHealth(fourGPUs(), testPolicy)
-		h.RecordXID(start, "GPU-1", tt.first)
-		r := h.RecordXID(start.Add(tt.after), "GPU-1", 45)
-		if r[0].Cause != tt.cause || !slices.Equal(unhealthy(h), tt.bad) {
-			t.Errorf("45 after %d by %v: cause %d, bad %v; want %d, %v", tt.first, tt.after, r[0].Cause, unhealthy(h), tt.cause, tt.bad)
+		h.RecordXID(startTime, "GPU-1", tt.first)
+		r := h.RecordXID(startTime.Add(tt.after), "GPU-1", 45)
+		if r[0].Cause != tt.cause || !slices.Equal(unhealthyIndexes(h), tt.bad) {
+			t.Errorf("XID %d, and XID 45 %v later: cause = %d, unhealthy GPUs = %v; want %d, %v", tt.first, tt.after, r[0].Cause, unhealthyIndexes(h), tt.cause, tt.bad)
 		}
 	}
 }
 
 func TestHealth_XIDOfAnUnknownGPUAffectsAll(t *testing.T) {
 	h := NewHealth(fourGPUs(), testPolicy)
-	h.RecordXID(start, "", 119)
-	if got := unhealthy(h); len(got) != 4 {
-		t.Errorf("bad GPUs %v, want all", got)
+	h.RecordXID(startTime, "", 119)
+	if got := unhealthyIndexes(h); len(got) != 4 {
+		t.Errorf("unhealthy GPUs = %v, want all", got)
 	}
 }
 
@@ -149,17 +149,17 @@ func TestRecoveryAction(t *testing.T) {
 	}
 	for _, tt := range tests {
 		h := NewHealth(fourGPUs(), testPolicy)
-		h.Watch(start, func(string) bool { return true })
+		h.Watch(startTime, func(string) bool { return true })
 		for i := range 4 {
-			h.RecordProbe(start, start, fmt.Sprintf("GPU-%d", i), Probe{})
+			h.RecordProbe(startTime, startTime, fmt.Sprintf("GPU-%d", i), Probe{})
 		}
-		h.RecordXID(start, "GPU-1", 154)
-		if due := h.Due(start); !slices.Equal(due, []string{"GPU-1"}) {
-			t.Errorf("action %v: due %v at once, want GPU-1", tt.action, due)
+		h.RecordXID(startTime, "GPU-1", 154)
+		if due := h.Due(startTime); !slices.Equal(due, []string{"GPU-1"}) {
+			t.Errorf("action %v: GPUs due for an immediate probe = %v, want GPU-1", tt.action, due)
 		}
-		h.RecordProbe(start, start, "GPU-1", Probe{Action: tt.action})
-		if got := unhealthy(h); !slices.Equal(got, tt.bad) || !strings.Contains(reason(h, 1), tt.reason) {
-			t.Errorf("action %v: bad %v for %q, want %v for %q", tt.action, got, reason(h, 1), tt.bad, tt.reason)
+		h.RecordProbe(startTime, startTime, "GPU-1", Probe{Action: tt.action})
+		if got := unhealthyIndexes(h); !slices.Equal(got, tt.bad) || !strings.Contains(reason(h, 1), tt.reason) {
+			t.Errorf("action %v: unhealthy GPUs = %v with reason %q, want %v with %q", tt.action, got, reason(h, 1), tt.bad, tt.reason)
 		}
 	}
 }
@@ -167,14 +167,14 @@ func TestRecoveryAction(t *testing.T) {
 // A GPU is not unhealthy merely because its driver cannot report the recovery action.
 func TestHealth_UnknownActionIsNotAFault(t *testing.T) {
 	h := NewHealth(fourGPUs(), testPolicy)
-	h.RecordProbe(start, start, "GPU-0", Probe{Action: ActionUnknown})
-	if got := unhealthy(h); got != nil {
-		t.Errorf("bad GPUs %v, want none", got)
+	h.RecordProbe(startTime, startTime, "GPU-0", Probe{Action: ActionUnknown})
+	if got := unhealthyIndexes(h); got != nil {
+		t.Errorf("unhealthy GPUs = %v, want none", got)
 	}
 }
 
 // A probe finds faults that raised no event, and the reason includes the remedy.
-func TestProbeFindsFaults(t *testing.T) {
+func TestHealth_ProbeFindsFaults(t *testing.T) {
 	healthy := func(change func(*Probe)) Probe {
 		p := Probe{NVLinks: 18, MemoryErrors: 7, LinkRecoveries: 7}
 		change(&p)
@@ -186,37 +186,37 @@ func TestProbeFindsFaults(t *testing.T) {
 		bad    []int
 		reason string
 	}{
-		{"silent", Probe{Err: errors.New("lost")}, []int{1}, "not responding: lost"},
-		{"wants a reset", healthy(func(p *Probe) { p.Action = ActionReset }), []int{1}, "--gpu-reset -i 0000:01:00.0"},
-		{"wants a reboot", healthy(func(p *Probe) { p.Action = ActionReboot }), []int{0, 1, 2, 3}, "reboot the node"},
+		{"no response", Probe{Err: errors.New("lost")}, []int{1}, "not responding: lost"},
+		{"driver requests a reset", healthy(func(p *Probe) { p.Action = ActionReset }), []int{1}, "--gpu-reset -i 0000:01:00.0"},
+		{"driver requests a reboot", healthy(func(p *Probe) { p.Action = ActionReboot }), []int{0, 1, 2, 3}, "reboot the node"},
 		{"row remap pending", healthy(func(p *Probe) { p.RemapPending = true }), []int{1}, "pending memory row remapping"},
 		{"row remap failed", healthy(func(p *Probe) { p.RemapFailed = true }), []int{1}, "replace the board"},
-		{"split", healthy(func(p *Probe) {
+		{"MIG enabled", healthy(func(p *Probe) {
 			p.MIG = true
 			p.NVLinks = 0
 		}), []int{1}, "-i 0000:01:00.0 -mig 0"},
 		{"new ECC error", healthy(func(p *Probe) { p.MemoryErrors = 8 }), []int{1}, "ECC errors, 8"},
 		{"link down", healthy(func(p *Probe) { p.NVLinks = 17 }), []int{1}, "17 of its 18 NVLinks"},
-		{"link lost and back", healthy(func(p *Probe) { p.LinkRecoveries = 8 }), []int{1}, "nvidia-smi nvlink -e"},
+		{"link flapped", healthy(func(p *Probe) { p.LinkRecoveries = 8 }), []int{1}, "nvidia-smi nvlink -e"},
 		{"no fabric manager", healthy(func(p *Probe) { p.Fabric = FabricWaiting }), []int{1}, "not registered"},
 		{"refused by the fabric", healthy(func(p *Probe) { p.Fabric = FabricRefused }), []int{1}, "could not be registered"},
-		{"wrong in the fabric", healthy(func(p *Probe) { p.Fabric = FabricMisconfigured }), []int{1}, "misconfigured"},
+		{"fabric misconfigured", healthy(func(p *Probe) { p.Fabric = FabricMisconfigured }), []int{1}, "misconfigured"},
 		{"no route", healthy(func(p *Probe) { p.Fabric = FabricRouteBroken }), []int{1}, "broken route"},
-		{"sound", healthy(func(*Probe) {}), nil, ""},
-		{"tells nothing", Probe{Action: ActionUnknown, NVLinks: Unknown, MemoryErrors: Unknown, LinkRecoveries: Unknown}, nil, ""},
+		{"healthy", healthy(func(*Probe) {}), nil, ""},
+		{"driver reports no values", Probe{Action: ActionUnknown, NVLinks: Unknown, MemoryErrors: Unknown, LinkRecoveries: Unknown}, nil, ""},
 	}
 	for _, tt := range tests {
 		gpus := fourGPUs()
 		gpus[1].NVLinks = 18
 		h := NewHealth(gpus, testPolicy)
-		h.RecordProbe(start, start, "GPU-1", healthy(func(*Probe) {}))
-		h.RecordProbe(start, start, "GPU-1", tt.probe)
+		h.RecordProbe(startTime, startTime, "GPU-1", healthy(func(*Probe) {}))
+		h.RecordProbe(startTime, startTime, "GPU-1", tt.probe)
 		r := reason(h, 1)
-		if got := unhealthy(h); !slices.Equal(got, tt.bad) || !strings.Contains(r, tt.reason) {
-			t.Errorf("%s: bad GPUs %v for %q, want %v for %q", tt.name, got, r, tt.bad, tt.reason)
+		if got := unhealthyIndexes(h); !slices.Equal(got, tt.bad) || !strings.Contains(r, tt.reason) {
+			t.Errorf("%s: unhealthy GPUs = %v with reason %q, want %v with %q", tt.name, got, r, tt.bad, tt.reason)
 		}
 		if r != "" && (!strings.HasPrefix(r, "GPU 1") || !strings.HasSuffix(r, ".")) {
-			t.Errorf("%s: the reason is no sentence about GPU 1: %q", tt.name, r)
+			t.Errorf("%s: the reason is not a sentence about GPU 1: %q", tt.name, r)
 		}
 	}
 }
@@ -224,9 +224,9 @@ func TestProbeFindsFaults(t *testing.T) {
 // A single-GPU machine has no links to switches, and does not wait for the fabric manager.
 func TestHealth_GPUWithoutLinksNeedsNoFabric(t *testing.T) {
 	h := NewHealth(fourGPUs()[:1], testPolicy)
-	h.RecordProbe(start, start, "GPU-0", Probe{Fabric: FabricWaiting})
-	if got := unhealthy(h); got != nil {
-		t.Errorf("bad GPUs %v, want none: %s", got, reason(h, 0))
+	h.RecordProbe(startTime, startTime, "GPU-0", Probe{Fabric: FabricWaiting})
+	if got := unhealthyIndexes(h); got != nil {
+		t.Errorf("unhealthy GPUs = %v, want none: %s", got, reason(h, 0))
 	}
 }
 
@@ -239,29 +239,29 @@ func TestHealth_CountsOnlyNewErrors(t *testing.T) {
 		xid    uint64 // reported before the last probe
 		bad    bool
 	}{
-		{"old ones", []int64{5, 5}, none, false},
-		{"first seen", []int64{5}, none, false},
-		{"a new one", []int64{5, 6}, none, true},
-		{"no more", []int64{5, 6, 6}, none, false},
-		{"again", []int64{5, 6, 7}, none, true},
+		{"unchanged count", []int64{5, 5}, none, false},
+		{"errors before the first probe", []int64{5}, none, false},
+		{"new error", []int64{5, 6}, none, true},
+		{"count stops rising", []int64{5, 6, 6}, none, false},
+		{"count keeps rising", []int64{5, 6, 7}, none, true},
 		{"counted from 0 after a reset", []int64{5, 0}, none, false},
-		{"one after a reset", []int64{5, 0, 1}, none, true},
+		{"new error after a reset", []int64{5, 0, 1}, none, true},
 		{"contained", []int64{5, 6}, 94, false},
 		{"row remapped", []int64{5, 6}, 63, false},
-		{"a program's fault explains none", []int64{5, 6}, 31, true},
-		{"told of late", []int64{Unknown, 6}, none, false},
+		{"an application XID does not explain a new error", []int64{5, 6}, 31, true},
+		{"count was unknown at first", []int64{Unknown, 6}, none, false},
 	}
 	for _, tt := range tests {
 		h := NewHealth(fourGPUs(), testPolicy)
 		for i, count := range tt.counts {
-			now := start.Add(time.Duration(i) * time.Minute)
+			now := startTime.Add(time.Duration(i) * time.Minute)
 			if tt.xid != none && i == len(tt.counts)-1 {
 				h.RecordXID(now, "GPU-2", tt.xid)
 			}
 			h.RecordProbe(now, now, "GPU-2", Probe{MemoryErrors: count})
 		}
-		if got := len(unhealthy(h)) > 0; got != tt.bad {
-			t.Errorf("%s: bad is %v, want %v: %s", tt.name, got, tt.bad, reason(h, 2))
+		if got := len(unhealthyIndexes(h)) > 0; got != tt.bad {
+			t.Errorf("%s: unhealthy = %v, want %v: %s", tt.name, got, tt.bad, reason(h, 2))
 		}
 	}
 }
@@ -270,13 +270,13 @@ func TestHealth_CountsOnlyNewErrors(t *testing.T) {
 func TestHealth_ProbesImmediatelyAfterAMemoryError(t *testing.T) {
 	for _, xid := range []uint64{63, 94} {
 		h := NewHealth(fourGPUs(), testPolicy)
-		h.Watch(start, func(string) bool { return true })
+		h.Watch(startTime, func(string) bool { return true })
 		for i := range 4 {
-			h.RecordProbe(start, start, fmt.Sprintf("GPU-%d", i), Probe{})
+			h.RecordProbe(startTime, startTime, fmt.Sprintf("GPU-%d", i), Probe{})
 		}
-		h.RecordXID(start, "GPU-3", xid)
-		if due := h.Due(start); !slices.Equal(due, []string{"GPU-3"}) {
-			t.Errorf("XID %d: due %v at once, want GPU-3", xid, due)
+		h.RecordXID(startTime, "GPU-3", xid)
+		if due := h.Due(startTime); !slices.Equal(due, []string{"GPU-3"}) {
+			t.Errorf("XID %d: GPUs due for an immediate probe = %v, want GPU-3", xid, due)
 		}
 	}
 }
@@ -292,15 +292,15 @@ func TestHealth_NewerProbeReplacesTheReason(t *testing.T) {
 	}{
 		{"probe after probe", 0, []Probe{{RemapPending: true}, {Err: errors.New("lost")}}, "not responding"},
 		{"probe after XID", 119, []Probe{{RemapPending: true}}, "XID 119"},
-		{"node first", 0, []Probe{{Action: ActionReboot}, {RemapPending: true}}, "reboot"},
+		{"node-wide fault stays", 0, []Probe{{Action: ActionReboot}, {RemapPending: true}}, "reboot"},
 	}
 	for _, tt := range tests {
 		h := NewHealth(fourGPUs(), testPolicy)
 		if tt.xid != 0 {
-			h.RecordXID(start, "GPU-2", tt.xid)
+			h.RecordXID(startTime, "GPU-2", tt.xid)
 		}
 		for i, p := range tt.probes {
-			now := start.Add(time.Duration(i+1) * time.Minute)
+			now := startTime.Add(time.Duration(i+1) * time.Minute)
 			h.RecordProbe(now, now, "GPU-2", p)
 		}
 		if r := reason(h, 2); !strings.Contains(r, tt.want) {
@@ -310,38 +310,38 @@ func TestHealth_NewerProbeReplacesTheReason(t *testing.T) {
 }
 
 // An unhealthy GPU returns to service after a clean probe, together with the GPUs that its fault affected.
-func TestRecovery(t *testing.T) {
+func TestHealth_RecoversAfterCleanProbes(t *testing.T) {
 	tests := []struct {
 		name   string
 		xid    uint64
 		probes []Probe
 		bad    []int // unhealthy GPUs after the probes of GPU 2
 	}{
-		{"sound", 119, []Probe{{}}, nil},
+		{"clean probe", 119, []Probe{{}}, nil},
 		{"still to be reset", 119, []Probe{{Action: ActionReset}}, []int{2}},
-		{"reset at last", 119, []Probe{{Action: ActionReset}, {}}, nil},
+		{"reset after a failed probe", 119, []Probe{{Action: ActionReset}, {}}, nil},
 		{"rows wait for a reset", 48, []Probe{{RemapPending: true}}, []int{2}},
 		{"no rows left", 64, []Probe{{RemapFailed: true}}, []int{2}},
-		{"silent", 119, []Probe{{Err: errors.New("lost")}}, []int{2}},
-		{"peers follow", 74, []Probe{{}}, nil},
-		{"node follows", 79, []Probe{{}}, nil},
-		{"node waits", 79, []Probe{{Err: errors.New("lost")}}, []int{0, 1, 2, 3}},
-		{"worse than thought", 119, []Probe{{Action: ActionReboot}}, []int{0, 1, 2, 3}},
-		{"old driver, little evidence", 119, []Probe{{Action: ActionUnknown}, {Action: ActionUnknown}}, []int{2}},
-		{"old driver, enough evidence", 119, []Probe{{Action: ActionUnknown}, {Action: ActionUnknown}, {Action: ActionUnknown}}, nil},
-		{"old driver, evidence begins anew", 119, []Probe{{Action: ActionUnknown}, {Action: ActionUnknown}, {RemapPending: true}, {Action: ActionUnknown}}, []int{2}},
+		{"no response", 119, []Probe{{Err: errors.New("lost")}}, []int{2}},
+		{"the island recovers with the GPU", 74, []Probe{{}}, nil},
+		{"the node recovers with the GPU", 79, []Probe{{}}, nil},
+		{"the node stays unhealthy while the GPU is lost", 79, []Probe{{Err: errors.New("lost")}}, []int{0, 1, 2, 3}},
+		{"probe escalates to a reboot", 119, []Probe{{Action: ActionReboot}}, []int{0, 1, 2, 3}},
+		{"old driver, too few clean probes", 119, []Probe{{Action: ActionUnknown}, {Action: ActionUnknown}}, []int{2}},
+		{"old driver, enough clean probes", 119, []Probe{{Action: ActionUnknown}, {Action: ActionUnknown}, {Action: ActionUnknown}}, nil},
+		{"old driver, a failed probe resets the count", 119, []Probe{{Action: ActionUnknown}, {Action: ActionUnknown}, {RemapPending: true}, {Action: ActionUnknown}}, []int{2}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			h := NewHealth(fourGPUs(), testPolicy)
-			now := start
+			now := startTime
 			h.RecordXID(now, "GPU-2", tt.xid)
 			for _, p := range tt.probes {
 				now = now.Add(time.Minute)
 				h.RecordProbe(now, now, "GPU-2", p)
 			}
-			if got := unhealthy(h); !slices.Equal(got, tt.bad) {
-				t.Errorf("bad GPUs %v, want %v", got, tt.bad)
+			if got := unhealthyIndexes(h); !slices.Equal(got, tt.bad) {
+				t.Errorf("unhealthy GPUs = %v, want %v", got, tt.bad)
 			}
 		})
 	}
@@ -349,17 +349,17 @@ func TestRecovery(t *testing.T) {
 
 func TestHealth_ReportsMissingSpareRows(t *testing.T) {
 	h := NewHealth(fourGPUs(), testPolicy)
-	h.RecordXID(start, "GPU-2", 64)
-	h.RecordProbe(start.Add(time.Minute), start.Add(time.Minute), "GPU-2", Probe{RemapFailed: true})
+	h.RecordXID(startTime, "GPU-2", 64)
+	h.RecordProbe(startTime.Add(time.Minute), startTime.Add(time.Minute), "GPU-2", Probe{RemapFailed: true})
 	if r := reason(h, 2); !strings.Contains(r, "XID 64") || !strings.Contains(r, "replace the board") {
 		t.Errorf("reason %q", r)
 	}
 }
 
 // The probe delay after a fault doubles with each failed probe and each new fault, up to the limit.
-func TestBackoff(t *testing.T) {
+func TestHealth_ProbeDelayBacksOff(t *testing.T) {
 	h := NewHealth(fourGPUs()[:1], testPolicy)
-	now := start
+	now := startTime
 	wait := func() time.Duration {
 		return h.Next(now.Add(24*time.Hour), func(string) bool { return false }).Sub(now)
 	}
@@ -373,7 +373,7 @@ func TestBackoff(t *testing.T) {
 	}
 	h.RecordProbe(now, now, "GPU-0", Probe{})
 	if got := wait(); got != testPolicy.PollUnwatched {
-		t.Errorf("wait before the poll of a sound GPU without events %v, want %v", got, testPolicy.PollUnwatched)
+		t.Errorf("poll interval of a healthy, unwatched GPU = %v, want %v", got, testPolicy.PollUnwatched)
 	}
 	h.RecordXID(now, "GPU-0", 119)
 	if got := wait(); got != 8*time.Second {
@@ -389,36 +389,36 @@ func TestBackoff(t *testing.T) {
 // A probe that started before a fault does not clear that fault.
 func TestHealth_DropsStaleProbeResults(t *testing.T) {
 	h := NewHealth(fourGPUs(), testPolicy)
-	started := start
+	started := startTime
 	h.RecordXID(started.Add(time.Millisecond), "GPU-0", 119)
 	h.RecordProbe(started.Add(2*time.Millisecond), started, "GPU-0", Probe{})
-	if got := unhealthy(h); !slices.Equal(got, []int{0}) {
-		t.Errorf("bad GPUs %v, want [0]", got)
+	if got := unhealthyIndexes(h); !slices.Equal(got, []int{0}) {
+		t.Errorf("unhealthy GPUs = %v, want [0]", got)
 	}
 }
 
 // A GPU's own fault takes precedence over a neighbor's, and remains after the neighbor recovers.
 func TestHealth_OwnFaultOutlastsANeighbors(t *testing.T) {
 	h := NewHealth(fourGPUs(), testPolicy)
-	h.RecordXID(start, "GPU-0", 79)
-	h.RecordXID(start, "GPU-3", 119)
+	h.RecordXID(startTime, "GPU-0", 79)
+	h.RecordXID(startTime, "GPU-3", 119)
 	if r := reason(h, 3); !strings.Contains(r, "XID 119") {
 		t.Errorf("reason of GPU 3 %q, want its own", r)
 	}
-	later := start.Add(time.Minute)
+	later := startTime.Add(time.Minute)
 	h.RecordProbe(later, later, "GPU-0", Probe{})
-	if got := unhealthy(h); !slices.Equal(got, []int{3}) {
-		t.Errorf("bad GPUs %v, want [3]", got)
+	if got := unhealthyIndexes(h); !slices.Equal(got, []int{3}) {
+		t.Errorf("unhealthy GPUs = %v, want [3]", got)
 	}
 }
 
 func TestHealth_UnresponsiveFollowsTheLastProbe(t *testing.T) {
 	h := NewHealth(fourGPUs(), testPolicy)
-	h.RecordXID(start, "GPU-2", 9999) // the XID's reason takes precedence over a probe's
+	h.RecordXID(startTime, "GPU-2", 9999) // the XID's reason takes precedence over a probe's
 	for _, err := range []error{errProbeTimeout, nil, nvml.ERROR_TIMEOUT} {
-		h.RecordProbe(start, start, "GPU-2", Probe{Err: err, Action: ActionUnknown})
+		h.RecordProbe(startTime, startTime, "GPU-2", Probe{Err: err, Action: ActionUnknown})
 		if s := h.Statuses(); s[2].Unresponsive != (err != nil) || s[2].Failed || s[3].Unresponsive {
-			t.Errorf("after %v: %+v", err, s)
+			t.Errorf("statuses after the probe error %v = %+v, want no failure, and only a timed-out GPU unresponsive", err, s)
 		}
 	}
 }

@@ -144,9 +144,9 @@ func (l *Library) DriverVersion() (string, error) {
 	return version, nil
 }
 
-// has reports whether the loaded library has a function that older drivers lack. Calling a missing function would
+// hasFunction reports whether the loaded library has a function that older drivers lack. Calling a missing function would
 // crash the process.
-func (l *Library) has(symbol string) bool {
+func (l *Library) hasFunction(symbol string) bool {
 	return l.api.Extensions().LookupSymbol(symbol) == nil
 }
 
@@ -162,8 +162,8 @@ func cString(chars []int8) string {
 	return b.String()
 }
 
-// unsupported reports whether a return code means that the GPU or driver lacks the feature, rather than that the call
+// isUnsupported reports whether a return code means that the GPU or driver lacks the feature, rather than that the call
 // failed or was denied.
-func unsupported(ret nvml.Return) bool {
+func isUnsupported(ret nvml.Return) bool {
 	return ret == nvml.ERROR_NOT_SUPPORTED || ret == nvml.ERROR_FUNCTION_NOT_FOUND
 }

@@ -140,9 +140,9 @@ func TestMockServers(t *testing.T) {
 			t.Errorf("%s: %d GPUs, the last is %+v", tt.nvml, len(gpus), g)
 		}
 		h := NewHealth(gpus, testPolicy)
-		h.RecordProbe(start, start, g.UUID, l.Probe(g.UUID))
-		if unhealthy(h) != nil {
-			t.Errorf("%s: a GPU is bad from the start: %s", tt.nvml, reason(h, 7))
+		h.RecordProbe(startTime, startTime, g.UUID, l.Probe(g.UUID))
+		if unhealthyIndexes(h) != nil {
+			t.Errorf("%s: a GPU is unhealthy from the start: %s", tt.nvml, reason(h, 7))
 		}
 		want := Measurement{TotalMiB: g.MemoryMiB, Celsius: 30, Watts: tt.limitW / 10, LimitWatts: tt.limitW, NVLinks: tt.nvlinks}
 		if m, err := l.Measure(g.UUID); err != nil || !reflect.DeepEqual(m, want) {
@@ -150,7 +150,7 @@ func TestMockServers(t *testing.T) {
 		}
 		device, _ := l.api.DeviceGetHandleByIndex(0)
 		if _, ret := device.GetSerial(); ret != nvml.ERROR_NOT_SUPPORTED {
-			t.Errorf("%s: what is not simulated answers %v", tt.nvml, ret)
+			t.Errorf("%s: a function that is not simulated returned %v, want ERROR_NOT_SUPPORTED", tt.nvml, ret)
 		}
 		if err := l.Close(); err != nil {
 			t.Error(err)
@@ -216,26 +216,26 @@ func TestMockTopology(t *testing.T) {
 }
 
 func TestIslands(t *testing.T) {
-	direct := func(n int, pairs map[[2]int]int) links {
-		l := newLinks(n)
+	direct := func(n int, pairs map[[2]int]int) linkCounts {
+		l := newLinkCounts(n)
 		for p, count := range pairs {
 			l.direct[p[0]][p[1]] = count
 			l.direct[p[1]][p[0]] = count
 		}
 		return l
 	}
-	switched := func(counts ...int) links {
-		l := newLinks(len(counts))
+	switched := func(counts ...int) linkCounts {
+		l := newLinkCounts(len(counts))
 		l.switched = counts
 		return l
 	}
 	tests := []struct {
 		name  string
-		links links
+		links linkCounts
 		want  []int
 	}{
-		{"no GPU", newLinks(0), []int{}},
-		{"no NVLink", newLinks(3), []int{0, 1, 2}},
+		{"no GPU", newLinkCounts(0), []int{}},
+		{"no NVLink", newLinkCounts(3), []int{0, 1, 2}},
 		{"switches", switched(18, 18, 18), []int{0, 0, 0}},
 		{"a GPU with a link down", switched(18, 17, 18), []int{0, 1, 0}},
 		{"a GPU without links", switched(0, 12, 12), []int{0, 1, 1}},
@@ -295,7 +295,7 @@ func TestPCIBusID(t *testing.T) {
 	}
 }
 
-func TestUsageFollowsTheFaultFile(t *testing.T) {
+func TestUsage_ReflectsFaultFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "faults")
 	l := openMock(t, Mock{FaultFile: path})
 	gpus := listGPUs(t, l)
@@ -325,7 +325,7 @@ func TestUsageFollowsTheFaultFile(t *testing.T) {
 	}
 }
 
-func TestProbeFollowsTheFaultFile(t *testing.T) {
+func TestProbe_ReflectsFaultFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "faults")
 	l := openMock(t, Mock{FaultFile: path})
 	uuid := listGPUs(t, l)[2].UUID
@@ -375,14 +375,14 @@ func TestFaultFile_DrivesProbesAndEvents(t *testing.T) {
 		}
 		appendLines(t, path, tt.line)
 		if p := l.Probe(gpus[2].UUID); !tt.is(p) || tt.is(l.Probe(gpus[1].UUID)) {
-			t.Errorf("%s: GPU 2 says %+v, GPU 1 %+v", tt.line, p, l.Probe(gpus[1].UUID))
+			t.Errorf("%s: probe of GPU 2 = %+v, of GPU 1 = %+v; want the fault only on GPU 2", tt.line, p, l.Probe(gpus[1].UUID))
 		}
 		if e, err := events.Wait(0); (err == nil) != tt.event || err == nil && e != (Event{UUID: gpus[2].UUID}) {
 			t.Errorf("%s: event %+v, %v", tt.line, e, err)
 		}
 		appendLines(t, path, "recover gpu 2")
 		if p := l.Probe(gpus[2].UUID); tt.is(p) {
-			t.Errorf("%s: still there after the recovery: %+v", tt.line, p)
+			t.Errorf("%s: the fault remains after the recovery: %+v", tt.line, p)
 		}
 		if err := events.Close(); err != nil {
 			t.Error(err)
@@ -409,11 +409,11 @@ func TestThrottle(t *testing.T) {
 			t.Errorf("after %q: %v, %v; want %v", tt.line, got, err, tt.want)
 		}
 		if p := l.Probe(uuid); p != (Probe{NVLinks: 18}) {
-			t.Errorf("after %q the GPU's condition is %+v", tt.line, p)
+			t.Errorf("probe after %q = %+v, want no fault", tt.line, p)
 		}
 	}
 	if _, err := l.Throttle("GPU-none"); err == nil {
-		t.Error("an unknown GPU has clocks")
+		t.Error("Throttle succeeded for an unknown GPU")
 	}
 }
 
@@ -424,12 +424,12 @@ func TestGPUs_DetectsLinksLostBeforeListing(t *testing.T) {
 	l := openMock(t, Mock{FaultFile: path})
 	gpus := listGPUs(t, l)
 	if g := gpus[2]; g.NVLinks != 18 || g.Island != 0 {
-		t.Errorf("the GPU is listed as %+v", g)
+		t.Errorf("GPU 2 = %+v, want 18 NVLinks and island 0", g)
 	}
 	h := NewHealth(gpus, testPolicy)
-	h.RecordProbe(start, start, gpus[2].UUID, l.Probe(gpus[2].UUID))
-	if got := unhealthy(h); !slices.Equal(got, []int{2}) {
-		t.Errorf("bad GPUs %v, want [2]", got)
+	h.RecordProbe(startTime, startTime, gpus[2].UUID, l.Probe(gpus[2].UUID))
+	if got := unhealthyIndexes(h); !slices.Equal(got, []int{2}) {
+		t.Errorf("unhealthy GPUs = %v, want [2]", got)
 	}
 }
 
@@ -500,7 +500,7 @@ func TestEvents_OmitsEarlierEvents(t *testing.T) {
 }
 
 // A partial line is not applied until it is complete.
-func TestPartialLine(t *testing.T) {
+func TestFaultFile_IgnoresPartialLine(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "faults")
 	l := openMock(t, Mock{FaultFile: path})
 	uuid := listGPUs(t, l)[1].UUID
@@ -512,12 +512,12 @@ func TestPartialLine(t *testing.T) {
 		fmt.Fprint(f, part)
 		f.Close()
 		if p := l.Probe(uuid); p.Action != ActionNone {
-			t.Errorf("a line without its end was taken: %+v", p)
+			t.Errorf("a line without a newline was applied: %+v", p)
 		}
 	}
 	appendLines(t, path, "")
 	if p := l.Probe(uuid); p.Action != ActionReset {
-		t.Errorf("the whole line was not taken: %+v", p)
+		t.Errorf("the completed line was not applied: %+v", p)
 	}
 }
 
@@ -531,7 +531,7 @@ func TestFaultFile_LogsAndSkipsInvalidLines(t *testing.T) {
 	}
 	gpus := listGPUs(t, l)
 	if u, err := l.Usage(gpus[0].UUID); err != nil || u.UsedMiB != 9 {
-		t.Errorf("usage %+v, %v; the last good line was not taken", u, err)
+		t.Errorf("usage = %+v, %v; want the 9 MiB of the last valid line", u, err)
 	}
 	for _, want := range []string{"line=2", "line=3", "GPUs 0 to 7", "line=4", "1000MiB", "line=5", "drain_and_reset", "line=6"} {
 		if !strings.Contains(log.String(), want) {
@@ -539,6 +539,6 @@ func TestFaultFile_LogsAndSkipsInvalidLines(t *testing.T) {
 		}
 	}
 	if strings.Contains(log.String(), "line=1 ") || strings.Contains(log.String(), "line=7") {
-		t.Errorf("good lines are in the log:\n%s", log.String())
+		t.Errorf("valid lines were logged:\n%s", log.String())
 	}
 }

@@ -8,7 +8,7 @@ import (
 
 // Minor returns the N in a GPU's /dev/nvidiaN, which is not always its index.
 func (l *Library) Minor(uuid string) (int, error) {
-	device, err := l.handle(uuid)
+	device, err := l.deviceOf(uuid)
 	if err != nil {
 		return 0, err
 	}

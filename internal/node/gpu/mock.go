@@ -39,7 +39,7 @@ const (
 type mockModel struct {
 	new     func(...gpus.Config) *server.Server
 	gpu     gpus.Config
-	nvlinks int // per GPU
+	nvlinks int // the number of NVLinks of each GPU
 	watts   uint32
 	// memoryMiB is what nvidia-smi shows for the real product. go-nvml has the nominal size.
 	memoryMiB uint64
@@ -56,14 +56,14 @@ type mockServer struct {
 	*server.Server
 	devices    []*mockDevice
 	islandGPUs int
-	faults     *faults
+	faults     *faultFile
 }
 
 // mockDevice is one GPU of a mockServer.
 type mockDevice struct {
 	*server.Device
 	model  mockModel
-	faults *faults
+	faults *faultFile
 	// switched is true if the GPU's links lead to switches. Otherwise they are distributed round-robin over peers.
 	switched bool
 	peers    []*mockDevice
@@ -78,7 +78,7 @@ func newMockServer(name string, c Mock, log hclog.Logger) *mockServer {
 	s := &mockServer{
 		Server:     model.new(gpus.Multiple(count, model.gpu)...),
 		islandGPUs: c.IslandGPUs,
-		faults:     newFaults(c.FaultFile, count, log),
+		faults:     newFaultFile(c.FaultFile, count, log),
 	}
 	s.islandGPUs = cmp.Or(s.islandGPUs, count)
 	stubUnsetFuncs(&s.Interface)
@@ -88,12 +88,13 @@ func newMockServer(name string, c Mock, log hclog.Logger) *mockServer {
 		stubUnsetFuncs(&d.Device.Device)
 		s.devices = append(s.devices, d)
 	}
-	s.link()
+	s.connectGPUs()
 	return s
 }
 
-// link connects all GPUs through switches or, if there are several islands, the GPUs of each island directly.
-func (s *mockServer) link() {
+// connectGPUs wires the simulated NVLinks. With one island, all GPUs are connected through switches. With several,
+// the GPUs of each island are connected directly.
+func (s *mockServer) connectGPUs() {
 	for _, d := range s.devices {
 		d.switched = s.islandGPUs >= len(s.devices)
 		for _, other := range s.devices {
@@ -207,8 +208,8 @@ func (d *mockDevice) GetTopologyCommonAncestor(other nvml.Device) (nvml.GpuTopol
 	}
 }
 
-// links returns the number of connected NVLinks. Without switches, each peer gets the same number of links.
-func (d *mockDevice) links() int {
+// connectedLinks returns the number of connected NVLinks. Without switches, each peer gets the same number of links.
+func (d *mockDevice) connectedLinks() int {
 	switch {
 	case d.switched:
 		return d.model.nvlinks
@@ -223,7 +224,7 @@ func (d *mockDevice) GetNvLinkState(link int) (nvml.EnableState, nvml.Return) {
 	switch {
 	case link >= d.model.nvlinks:
 		return nvml.FEATURE_DISABLED, nvml.ERROR_INVALID_ARGUMENT
-	case link >= d.links()-d.state().linksDown:
+	case link >= d.connectedLinks()-d.state().linksDown:
 		return nvml.FEATURE_DISABLED, nvml.SUCCESS
 	default:
 		return nvml.FEATURE_ENABLED, nvml.SUCCESS
@@ -232,7 +233,7 @@ func (d *mockDevice) GetNvLinkState(link int) (nvml.EnableState, nvml.Return) {
 
 func (d *mockDevice) GetNvLinkRemoteDeviceType(link int) (nvml.IntNvLinkDeviceType, nvml.Return) {
 	switch {
-	case link >= d.links():
+	case link >= d.connectedLinks():
 		return nvml.NVLINK_DEVICE_TYPE_UNKNOWN, nvml.ERROR_INVALID_ARGUMENT
 	case d.switched:
 		return nvml.NVLINK_DEVICE_TYPE_SWITCH, nvml.SUCCESS
@@ -242,17 +243,17 @@ func (d *mockDevice) GetNvLinkRemoteDeviceType(link int) (nvml.IntNvLinkDeviceTy
 }
 
 func (d *mockDevice) GetNvLinkRemotePciInfo(link int) (nvml.PciInfo, nvml.Return) {
-	if d.switched || link >= d.links() {
+	if d.switched || link >= d.connectedLinks() {
 		return nvml.PciInfo{}, nvml.ERROR_NOT_SUPPORTED
 	}
 	return d.peers[link%len(d.peers)].GetPciInfo()
 }
 
 func (d *mockDevice) GetFieldValues(values []nvml.FieldValue) nvml.Return {
-	now := d.state()
+	state := d.state()
 	known := map[uint32]uint32{
-		nvml.FI_DEV_GET_GPU_RECOVERY_ACTION:           uint32(now.action),
-		nvml.FI_DEV_NVLINK_RECOVERY_ERROR_COUNT_TOTAL: uint32(now.linkRecoveries),
+		nvml.FI_DEV_GET_GPU_RECOVERY_ACTION:           uint32(state.action),
+		nvml.FI_DEV_NVLINK_RECOVERY_ERROR_COUNT_TOTAL: uint32(state.linkRecoveries),
 	}
 	for i := range values {
 		number, ok := known[values[i].FieldId]
@@ -268,8 +269,8 @@ func (d *mockDevice) GetFieldValues(values []nvml.FieldValue) nvml.Return {
 }
 
 func (d *mockDevice) GetRemappedRows() (correctable, uncorrectable int, pending, failed bool, ret nvml.Return) {
-	now := d.state()
-	return 0, now.remappedRows, now.remapPending, now.remapFailed, nvml.SUCCESS
+	state := d.state()
+	return 0, state.remappedRows, state.remapPending, state.remapFailed, nvml.SUCCESS
 }
 
 func (d *mockDevice) GetTotalEccErrors(kind nvml.MemoryErrorType, _ nvml.EccCounterType) (uint64, nvml.Return) {
@@ -352,7 +353,7 @@ type mockEvents struct {
 }
 
 func (s *mockServer) EventSetCreate() (nvml.EventSet, nvml.Return) {
-	return &mockEvents{server: s, cursor: s.faults.end()}, nvml.SUCCESS
+	return &mockEvents{server: s, cursor: s.faults.endCursor()}, nvml.SUCCESS
 }
 
 func (e *mockEvents) Free() nvml.Return { return nvml.SUCCESS }

@@ -39,20 +39,20 @@ type Inventory struct {
 	GPUs []Status
 }
 
-// source is the part of Library that a monitor uses.
-type source interface {
+// gpuSource is the part of Library that a monitor uses.
+type gpuSource interface {
 	Probe(uuid string) Probe
-	watch(gpus []GPU) (watch, error)
+	watch(gpus []GPU) (eventWatch, error)
 }
 
-// watch is the part of Events that a monitor uses.
-type watch interface {
+// eventWatch is the part of Events that a monitor uses.
+type eventWatch interface {
 	Watched(uuid string) bool
 	Wait(timeout time.Duration) (Event, error)
 	Close() error
 }
 
-func (l *Library) watch(gpus []GPU) (watch, error) { return l.Events(gpus) }
+func (l *Library) watch(gpus []GPU) (eventWatch, error) { return l.Events(gpus) }
 
 // MonitorConfig configures a Monitor.
 type MonitorConfig struct {
@@ -70,7 +70,7 @@ type MonitorConfig struct {
 // Monitor keeps the health of a node's GPUs up to date, using events and probes. It probes every GPU whenever events
 // may have been missed, and polls the GPUs whose events are unavailable.
 type Monitor struct {
-	source        source
+	source        gpuSource
 	gpus          []GPU
 	driverVersion string
 	health        *Health
@@ -89,12 +89,12 @@ type Monitor struct {
 
 	scanners       []*foreignScanner
 	foreignReports chan foreignReport
-	foreign        map[string]ForeignUse // by UUID
+	foreign        map[string]ForeignUse // keyed by GPU UUID
 
 	published []Status
 
-	// list reads the GPUs again. It is nil if their topology is fixed.
-	list func() ([]GPU, error)
+	// listGPUs lists the GPUs again. It is nil if their topology is fixed.
+	listGPUs func() ([]GPU, error)
 }
 
 // signal is a message from the listening goroutine to the loop: an event, or a change of subscription.
@@ -108,7 +108,7 @@ type probeResult struct {
 	uuid    string
 	started time.Time
 	probe   Probe
-	// relisted is set if the probe found new NVLinks.
+	// relisted is a new list of all GPUs. It is set if the probe found more NVLinks than were known.
 	relisted []GPU
 }
 
@@ -130,7 +130,7 @@ func NewMonitor(c MonitorConfig) (*Monitor, error) {
 		c.Policy = DefaultPolicy()
 	}
 	m := newMonitor(c.Library, gpus, driverVersion, c)
-	m.list = c.Library.GPUs
+	m.listGPUs = c.Library.GPUs
 	if c.Inspect != nil {
 		for _, g := range gpus {
 			m.scanners = append(m.scanners, &foreignScanner{library: c.Library, inspect: c.Inspect, gpu: g})
@@ -139,7 +139,7 @@ func NewMonitor(c MonitorConfig) (*Monitor, error) {
 	return m, nil
 }
 
-func newMonitor(src source, gpus []GPU, driverVersion string, c MonitorConfig) *Monitor {
+func newMonitor(src gpuSource, gpus []GPU, driverVersion string, c MonitorConfig) *Monitor {
 	return &Monitor{
 		source:        src,
 		gpus:          gpus,
@@ -166,8 +166,8 @@ func (m *Monitor) Run(ctx context.Context) {
 		go m.watchForeignUse(ctx, s)
 	}
 
-	first := time.After(firstProbesTimeout)
-	started := false
+	firstProbesDeadline := time.After(firstProbesTimeout)
+	publishing := false
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -176,20 +176,21 @@ func (m *Monitor) Run(ctx context.Context) {
 			return
 		case s := <-m.signals:
 			m.handleSignal(s)
-		case a := <-m.results:
-			delete(m.inFlight, a.uuid)
-			delete(m.timedOut, a.uuid)
-			m.health.updateTopology(a)
-			m.health.RecordProbe(time.Now(), a.started, a.uuid, a.probe)
+		case result := <-m.results:
+			delete(m.inFlight, result.uuid)
+			delete(m.timedOut, result.uuid)
+			m.health.updateTopology(result)
+			m.health.RecordProbe(time.Now(), result.started, result.uuid, result.probe)
 		case r := <-m.foreignReports:
 			m.foreign[r.uuid] = r.use
-		case <-first:
-			started = true
+		case <-firstProbesDeadline:
+			publishing = true
 		case <-timer.C:
 		}
-		timer.Reset(m.probe(time.Now()))
-		started = started || m.listening && len(m.inFlight) == 0
-		if started {
+		delay := m.startProbes(time.Now())
+		timer.Reset(delay)
+		publishing = publishing || m.listening && len(m.inFlight) == 0
+		if publishing {
 			m.publish()
 		}
 	}
@@ -229,9 +230,9 @@ func (m *Monitor) handleSignal(s signal) {
 	}
 }
 
-// probe starts the probes that are due, records the ones that have timed out, and returns the delay until it must be
-// called again.
-func (m *Monitor) probe(now time.Time) time.Duration {
+// startProbes starts the probes that are due, and records the ones that have timed out. It returns the delay until it
+// must be called again.
+func (m *Monitor) startProbes(now time.Time) time.Duration {
 	running := func(uuid string) bool { _, ok := m.inFlight[uuid]; return ok }
 	for _, uuid := range m.health.Due(now) {
 		if running(uuid) {
@@ -266,14 +267,14 @@ func (m *Monitor) publish() {
 		return
 	}
 	for i, s := range statuses {
-		was := Status{Healthy: true}
+		previous := Status{Healthy: true}
 		if m.published != nil {
-			was = m.published[i]
+			previous = m.published[i]
 		}
 		switch {
-		case was.Healthy && !s.Healthy:
+		case previous.Healthy && !s.Healthy:
 			m.log.Error("GPU is unhealthy", "gpu", s.GPU.UUID, "index", s.GPU.Index, "reason", s.Reason)
-		case !was.Healthy && s.Healthy:
+		case !previous.Healthy && s.Healthy:
 			m.log.Info("GPU has recovered", "gpu", s.GPU.UUID, "index", s.GPU.Index)
 		}
 	}
@@ -308,7 +309,7 @@ func (m *Monitor) listen(ctx context.Context) {
 }
 
 // forward passes events to the loop until the watch fails. It reports whether any wait succeeded.
-func (m *Monitor) forward(ctx context.Context, w watch) (worked bool, err error) {
+func (m *Monitor) forward(ctx context.Context, w eventWatch) (worked bool, err error) {
 	for ctx.Err() == nil {
 		event, err := w.Wait(eventWait)
 		switch {

@@ -61,21 +61,22 @@ func eventually(t *testing.T, limit time.Duration, what string, condition func()
 	for !condition() {
 		select {
 		case <-deadline.C:
-			t.Fatalf("not within %v: %s", limit, what)
+			t.Fatalf("timed out after %v waiting for: %s", limit, what)
 		case <-tick.C:
 		}
 	}
 }
 
-func (i *inventories) wantUnhealthy(t *testing.T, limit time.Duration, want ...int) {
+// awaitUnhealthy waits until exactly the GPUs with the indexes in want are unhealthy. It fails the test after limit.
+func (i *inventories) awaitUnhealthy(t *testing.T, limit time.Duration, want ...int) {
 	t.Helper()
 	var got []int
 	defer func() {
 		if t.Failed() {
-			t.Logf("bad GPUs are %v, want %v", got, want)
+			t.Logf("unhealthy GPUs = %v, want %v", got, want)
 		}
 	}()
-	eventually(t, limit, "the verdicts", func() bool {
+	eventually(t, limit, "the expected unhealthy GPUs", func() bool {
 		indexes, ok := i.unhealthy()
 		got = indexes
 		return ok && slices.Equal(got, want)
@@ -97,7 +98,7 @@ func runMonitor(t *testing.T, m *Monitor) {
 }
 
 // Faults and recoveries in the fault file reach the published inventory.
-func TestMonitorFollowsFaults(t *testing.T) {
+func TestMonitor_PublishesFaultsAndRecoveries(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "faults")
 	appendLines(t, path, "xid 119 gpu 6")
 	var got inventories
@@ -108,7 +109,7 @@ func TestMonitorFollowsFaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	runMonitor(t, m)
-	got.wantUnhealthy(t, 2*time.Second, 6)
+	got.awaitUnhealthy(t, 2*time.Second, 6)
 	if got.count() != 1 {
 		t.Errorf("%d inventories before anything changed, want 1", got.count())
 	}
@@ -133,7 +134,7 @@ func TestMonitorFollowsFaults(t *testing.T) {
 		{"recover all", nil},
 	} {
 		appendLines(t, path, step.line)
-		got.wantUnhealthy(t, budget, step.bad...)
+		got.awaitUnhealthy(t, budget, step.bad...)
 	}
 	if v := got.newest().DriverVersion; v != "550.54.15" {
 		t.Errorf("driver version %q", v)
@@ -153,9 +154,9 @@ func TestMonitor_FindsFaultsWhileAnotherGPUHangs(t *testing.T) {
 	}
 	runMonitor(t, m)
 	t.Cleanup(func() { appendLines(t, path, "recover all") })
-	got.wantUnhealthy(t, 2*firstProbesTimeout)
+	got.awaitUnhealthy(t, 2*firstProbesTimeout)
 	appendLines(t, path, "xid 119 gpu 2")
-	got.wantUnhealthy(t, 5*time.Second, 2)
+	got.awaitUnhealthy(t, 5*time.Second, 2)
 }
 
 // Every event of a burst takes effect.
@@ -169,13 +170,13 @@ func TestMonitor_HandlesEventBursts(t *testing.T) {
 		t.Fatal(err)
 	}
 	runMonitor(t, m)
-	got.wantUnhealthy(t, 2*time.Second)
+	got.awaitUnhealthy(t, 2*time.Second)
 	var lines []string
 	for range 500 {
 		lines = append(lines, "xid 31 gpu 4", "xid 43 gpu 5")
 	}
 	appendLines(t, path, append(lines, "xid 109 gpu 7")...)
-	got.wantUnhealthy(t, time.Second, 7)
+	got.awaitUnhealthy(t, time.Second, 7)
 	if got.count() != 2 {
 		t.Errorf("%d inventories, want 2: application faults change nothing", got.count())
 	}
@@ -214,7 +215,7 @@ func (s *fakeSource) Probe(uuid string) Probe {
 	return s.probes[uuid]
 }
 
-func (s *fakeSource) watch([]GPU) (watch, error) {
+func (s *fakeSource) watch([]GPU) (eventWatch, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.watches++
@@ -238,7 +239,7 @@ func (s *fakeSource) Wait(timeout time.Duration) (Event, error) {
 	}
 }
 
-func fakeMonitor(t *testing.T, s *fakeSource, p Policy) *inventories {
+func startFakeMonitor(t *testing.T, s *fakeSource, p Policy) *inventories {
 	t.Helper()
 	var got inventories
 	runMonitor(t, newMonitor(s, fourGPUs(), "1.2", MonitorConfig{Policy: p, Changed: got.add, Log: hclog.NewNullLogger()}))
@@ -246,33 +247,33 @@ func fakeMonitor(t *testing.T, s *fakeSource, p Policy) *inventories {
 }
 
 // Without events, polls find the fault and the recovery.
-func TestMonitorPollsWithoutEvents(t *testing.T) {
+func TestMonitor_PollsWithoutEvents(t *testing.T) {
 	s := newFakeSource()
 	s.watchErr = errors.New("not supported")
-	got := fakeMonitor(t, s, Policy{Poll: time.Hour, PollUnwatched: 5 * time.Millisecond, Retry: 5 * time.Millisecond, RetryMax: 20 * time.Millisecond, ProbesWithoutAction: 1})
-	got.wantUnhealthy(t, time.Second)
+	got := startFakeMonitor(t, s, Policy{Poll: time.Hour, PollUnwatched: 5 * time.Millisecond, Retry: 5 * time.Millisecond, RetryMax: 20 * time.Millisecond, ProbesWithoutAction: 1})
+	got.awaitUnhealthy(t, time.Second)
 	s.set("GPU-2", Probe{Action: ActionReset})
-	got.wantUnhealthy(t, time.Second, 2)
+	got.awaitUnhealthy(t, time.Second, 2)
 	s.set("GPU-2", Probe{})
-	got.wantUnhealthy(t, time.Second)
+	got.awaitUnhealthy(t, time.Second)
 }
 
 // Faults that occurred while the watch was broken are found once it is restored.
-func TestMonitorProbesAfterAGap(t *testing.T) {
+func TestMonitor_ProbesAfterWatchFailure(t *testing.T) {
 	s := newFakeSource()
 	never := Policy{Poll: time.Hour, PollUnwatched: time.Hour, Retry: time.Hour, RetryMax: time.Hour, ProbesWithoutAction: 1}
-	got := fakeMonitor(t, s, never)
-	got.wantUnhealthy(t, time.Second)
+	got := startFakeMonitor(t, s, never)
+	got.awaitUnhealthy(t, time.Second)
 	s.set("GPU-3", Probe{Action: ActionReset})
 	s.broken <- errors.New("broken")
-	got.wantUnhealthy(t, time.Second, 3)
+	got.awaitUnhealthy(t, time.Second, 3)
 	eventually(t, 3*time.Second, "a second watch", func() bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		return s.watches == 2
 	})
 	s.events <- Event{UUID: "GPU-0", XID: 119}
-	got.wantUnhealthy(t, time.Second, 0, 3)
+	got.awaitUnhealthy(t, time.Second, 0, 3)
 }
 
 // A GPU that hangs NVML delays neither the inventory nor the events of other GPUs.
@@ -280,21 +281,21 @@ func TestMonitor_IsNotBlockedByAHungProbe(t *testing.T) {
 	s := newFakeSource()
 	hang := make(chan struct{})
 	s.hang["GPU-1"] = hang
-	got := fakeMonitor(t, s, testPolicy)
+	got := startFakeMonitor(t, s, testPolicy)
 	t.Cleanup(func() { close(hang) })
-	got.wantUnhealthy(t, 2*firstProbesTimeout)
+	got.awaitUnhealthy(t, 2*firstProbesTimeout)
 	s.events <- Event{UUID: "GPU-0", XID: 119}
-	got.wantUnhealthy(t, time.Second, 0)
+	got.awaitUnhealthy(t, time.Second, 0)
 }
 
 // An event without an XID triggers an immediate probe.
 func TestMonitor_ProbesAfterANonXIDEvent(t *testing.T) {
 	s := newFakeSource()
-	got := fakeMonitor(t, s, Policy{Poll: time.Hour, PollUnwatched: time.Hour, Retry: time.Hour, RetryMax: time.Hour})
-	got.wantUnhealthy(t, time.Second)
+	got := startFakeMonitor(t, s, Policy{Poll: time.Hour, PollUnwatched: time.Hour, Retry: time.Hour, RetryMax: time.Hour})
+	got.awaitUnhealthy(t, time.Second)
 	s.set("GPU-1", Probe{Err: errors.New("lost")})
 	s.events <- Event{UUID: "GPU-1"}
-	got.wantUnhealthy(t, time.Second, 1)
+	got.awaitUnhealthy(t, time.Second, 1)
 	if r := got.newest().GPUs[1].Reason; !strings.Contains(r, "not responding: lost") {
 		t.Errorf("reason %q", r)
 	}

@@ -80,7 +80,7 @@ func (l *Library) Probe(uuid string) Probe {
 	}
 	p.Action, p.LinkRecoveries = healthFields(device)
 	_, p.RemapPending, p.RemapFailed = l.remappedRows(device)
-	if l.has("nvmlDeviceGetMigMode") {
+	if l.hasFunction("nvmlDeviceGetMigMode") {
 		mode, _, ret := device.GetMigMode()
 		p.MIG = ret == nvml.SUCCESS && mode == nvml.DEVICE_MIG_ENABLE
 	}
@@ -138,7 +138,7 @@ func memoryErrors(device nvml.Device, kind nvml.MemoryErrorType) int64 {
 
 // remappedRows returns the number of remapped memory rows, and whether a remapping is pending or has failed.
 func (l *Library) remappedRows(device nvml.Device) (rows int, pending, failed bool) {
-	if !l.has("nvmlDeviceGetRemappedRows") {
+	if !l.hasFunction("nvmlDeviceGetRemappedRows") {
 		return Unknown, false, false
 	}
 	correctable, uncorrectable, pending, failed, ret := device.GetRemappedRows()

@@ -41,7 +41,7 @@ func TestLibrary_ReadsRealNVML(t *testing.T) {
 			t.Errorf("got %+v, want %+v among 8", gpus, want)
 		}
 		if p := l.Probe(uuid); p != (Probe{NVLinks: 18}) {
-			t.Errorf("probe: %+v", p)
+			t.Errorf("probe = %+v, want 18 NVLinks and no fault", p)
 		}
 		d.Set("processes", "5 c 30 500", "5 g 30 500", "5 g 10 4", "5 m 20 70", "5 c 40 1", "4 c 50 9")
 		wantProcesses := []Process{{PID: 10, MemoryMiB: 4, GraphicsOnly: true}, {PID: 20, MemoryMiB: 70}, {PID: 30, MemoryMiB: 500}, {PID: 40, MemoryMiB: 1}}
@@ -53,7 +53,7 @@ func TestLibrary_ReadsRealNVML(t *testing.T) {
 			t.Errorf("measurement: %+v, %v", m, err)
 		}
 		if _, err := l.Usage("GPU-none"); !errors.Is(err, nvml.ERROR_NOT_FOUND) {
-			t.Errorf("an unknown GPU: %v", err)
+			t.Errorf("Usage of an unknown GPU = %v, want ERROR_NOT_FOUND", err)
 		}
 		if err := l.Close(); err != nil {
 			t.Error(err)
@@ -61,14 +61,14 @@ func TestLibrary_ReadsRealNVML(t *testing.T) {
 	})
 }
 
-// A keeper opens NVML after the loss, so it has no handles yet.
+// A keeper may open NVML after a GPU was lost, so it has no cached handles and must look up the other GPUs.
 func TestLibrary_FindsGPUsBesideALostOne(t *testing.T) {
 	nvmltest.Run(t, func(d *nvmltest.Driver) {
 		d.Set("lost.3")
 		l := openReal(t)
 		for index := range 8 {
 			if _, err := l.Usage(nvmltest.UUID(index)); errors.Is(err, nvml.ERROR_GPU_IS_LOST) != (index == 3) || index != 3 && err != nil {
-				t.Errorf("GPU %d: %v", index, err)
+				t.Errorf("Usage of GPU %d = %v, want an error only for the lost GPU 3", index, err)
 			}
 		}
 	})
@@ -116,14 +116,14 @@ func TestMonitor_LostGPUFailsAlone(t *testing.T) {
 			t.Fatal(err)
 		}
 		runMonitor(t, m)
-		got.wantUnhealthy(t, testTimeout)
+		got.awaitUnhealthy(t, testTimeout)
 		d.Set("lost.3")
-		got.wantUnhealthy(t, testTimeout, 3)
+		got.awaitUnhealthy(t, testTimeout, 3)
 		if !got.newest().GPUs[3].Failed {
-			t.Error("the gang on the lost GPU is not stopped")
+			t.Error("the lost GPU is not marked as failed")
 		}
-		d.Unset("lost.3") // it needs a new handle
-		got.wantUnhealthy(t, testTimeout)
+		d.Unset("lost.3") // the GPU gets a new handle when it returns
+		got.awaitUnhealthy(t, testTimeout)
 		if got.count() != 3 {
 			t.Errorf("other GPUs were affected: %+v", got.all)
 		}
@@ -137,37 +137,38 @@ func TestMonitor_TimeoutDoesNotFailRunningGangs(t *testing.T) {
 		for _, g := range fourGPUs() {
 			s.hang[g.UUID] = stall
 		}
-		got := fakeMonitor(t, s, DefaultPolicy())
+		got := startFakeMonitor(t, s, DefaultPolicy())
 		time.Sleep(3 * probeTimeout)
-		got.wantUnhealthy(t, time.Second, 0, 1, 2, 3)
+		got.awaitUnhealthy(t, time.Second, 0, 1, 2, 3)
 		s.events <- Event{UUID: "GPU-2", XID: 119}
 		synctest.Wait()
 		for i, status := range got.newest().GPUs {
 			if status.Failed != (i == 2) {
-				t.Errorf("only the GPU with an XID has failed, but got %+v", status)
+				t.Errorf("status = %+v, want only the GPU with an XID to fail", status)
 			}
 		}
 		s.set("GPU-2", Probe{Action: ActionReset})
 		close(stall)
-		got.wantUnhealthy(t, time.Minute, 2)
+		got.awaitUnhealthy(t, time.Minute, 2)
 	})
 }
 
-// simulatedWaits replaces the wait for events, during which a synctest clock would stand still.
+// simulatedWaits is a gpuSource that probes through the real library, but takes events from a fake. A synctest clock
+// would stand still while the real library waits for an event.
 type simulatedWaits struct {
 	*Library
 	*fakeSource
 }
 
-func (s simulatedWaits) Probe(uuid string) Probe         { return s.Library.Probe(uuid) }
-func (s simulatedWaits) watch(gpus []GPU) (watch, error) { return s.fakeSource.watch(gpus) }
+func (s simulatedWaits) Probe(uuid string) Probe              { return s.Library.Probe(uuid) }
+func (s simulatedWaits) watch(gpus []GPU) (eventWatch, error) { return s.fakeSource.watch(gpus) }
 
 // The device plugin's BenchmarkIdleNVMLCalls measures the same rate in real time.
-func TestMonitor_IdleCallRate(t *testing.T) { idleCallRate(t, false) }
+func TestMonitor_IdleCallRate(t *testing.T) { testIdleCallRate(t, false) }
 
-func TestMonitor_IdleCallRateOnGrace(t *testing.T) { idleCallRate(t, true) }
+func TestMonitor_IdleCallRateOnGrace(t *testing.T) { testIdleCallRate(t, true) }
 
-func idleCallRate(t *testing.T, grace bool) {
+func testIdleCallRate(t *testing.T, grace bool) {
 	nvmltest.Run(t, func(d *nvmltest.Driver) {
 		if grace {
 			d.Set("grace")
@@ -216,8 +217,8 @@ func TestForeignScanner_FollowsHolders(t *testing.T) {
 		l := openReal(t)
 		origins := map[int]Origin{1: OriginForeign, 2: OriginNomad, 3: OriginForeign}
 		s := foreignScanner{library: l, gpu: listGPUs(t, l)[0], inspect: func(pid int, _ string) (Origin, string) { return origins[pid], "python" }}
-		now := start
-		scans := func(what string, certain bool, want ...string) {
+		now := startTime
+		checkScans := func(what string, certain bool, want ...string) {
 			t.Helper()
 			for i, text := range want {
 				now = now.Add(scanInterval)
@@ -228,23 +229,23 @@ func TestForeignScanner_FollowsHolders(t *testing.T) {
 			}
 		}
 		d.Set("processes", "0 g 1 4", "0 c 2 500")
-		scans("a display server and a lane", false, "", "", "")
+		checkScans("a display server and a lane", false, "", "", "")
 		delete(origins, 2)
 		d.Set("processes", "0 g 1 4", "0 c 2 400")
-		scans("the lane's process is exiting", false, "", "", "")
+		checkScans("the lane's process is exiting", false, "", "", "")
 		d.Set("processes", "0 g 1 4", "0 c 3 400", "0 c 2 1")
-		scans("a shell", true, "", "by PID 3 (python) with 400 MiB: stop")
+		checkScans("a shell", true, "", "by PID 3 (python) with 400 MiB: stop")
 		d.Set("processes", "0 g 1 4", "0 c 3 900")
-		scans("it grows", true, "400 MiB")
+		checkScans("the shell's memory grows", true, "400 MiB")
 		now = now.Add(listInterval)
-		scans("later", true, "900 MiB")
+		checkScans("after listInterval", true, "900 MiB")
 		d.Set("processes")
-		scans("it has exited", false, "")
+		checkScans("the shell has exited", false, "")
 		d.Set("processes", "0 c 4 400")
-		scans("a process of unknown origin", false, "", "PID 4")
+		checkScans("a process of unknown origin", false, "", "PID 4")
 		d.Set("processes")
 		d.Set("orphaned", "5000")
-		scans("a leak", false, "", "5000 MiB are in use, but NVML reports no process")
+		checkScans("a leak", false, "", "5000 MiB are in use, but NVML reports no process")
 	})
 }
 
@@ -254,12 +255,12 @@ func TestForeignScanner_SeesProcessesOnGrace(t *testing.T) {
 		d.Set("orphaned", "9000")
 		l := openReal(t)
 		s := foreignScanner{library: l, gpu: listGPUs(t, l)[0], inspect: func(int, string) (Origin, string) { return OriginForeign, "" }}
-		s.scan(start)
+		s.scan(startTime)
 		d.Set("processes", "0 c 3 400")
 		d.Set("orphaned", "8600") // the total is unchanged
-		s.scan(start.Add(kernelListInterval))
-		if use := s.scan(start.Add(kernelListInterval + scanInterval)); !strings.Contains(use.Reason, "PID 3") {
-			t.Errorf("got %+v", use)
+		s.scan(startTime.Add(kernelListInterval))
+		if use := s.scan(startTime.Add(kernelListInterval + scanInterval)); !strings.Contains(use.Reason, "PID 3") {
+			t.Errorf("foreign use = %+v, want PID 3", use)
 		}
 	})
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-func TestNVLinksThatComeUpLateJoinTheirIsland(t *testing.T) {
+func TestMonitor_UpdatesIslandsWhenNVLinksComeUpLate(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	joined := false
@@ -28,11 +28,11 @@ func TestNVLinksThatComeUpLateJoinTheirIsland(t *testing.T) {
 	}
 	m.Run(ctx)
 	if !joined {
-		t.Errorf("GPUs: %+v", m.published)
+		t.Errorf("GPUs = %+v, want all in island 0 with 18 NVLinks", m.published)
 	}
 }
 
-func TestFabricManagerThatNeverStarted(t *testing.T) {
+func TestHealth_DetectsMissingFabricManager(t *testing.T) {
 	gpus := []GPU{{UUID: "a"}, {UUID: "b", Index: 1, Island: 1}}
 	for name, c := range map[string]struct {
 		gpus, links int

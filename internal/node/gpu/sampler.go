@@ -26,8 +26,8 @@ type Sampler struct {
 type sampledGPU struct {
 	uuid    string
 	reading atomic.Bool
-	// seen is the timestamp of the newest entry that was read from the driver's sample buffer.
-	seen uint64
+	// lastTimestamp is the timestamp of the newest entry that was read from the driver's sample buffer.
+	lastTimestamp uint64
 }
 
 // NewSampler returns a sampler for the GPUs with these UUIDs.
@@ -76,10 +76,10 @@ func (s *Sampler) read(g *sampledGPU) *Sample {
 // busyPercent prefers the driver's sample buffer. nvmlDeviceGetUtilizationRates covers at most
 // the last second, so a program that computes in short bursts could appear idle.
 func (s *Sampler) busyPercent(g *sampledGPU, device nvml.Device) int {
-	if s.library.has("nvmlDeviceGetSamples") {
-		kind, buffered, ret := device.GetSamples(nvml.GPU_UTILIZATION_SAMPLES, g.seen)
+	if s.library.hasFunction("nvmlDeviceGetSamples") {
+		kind, buffered, ret := device.GetSamples(nvml.GPU_UTILIZATION_SAMPLES, g.lastTimestamp)
 		if ret == nvml.SUCCESS && kind == nvml.VALUE_TYPE_UNSIGNED_INT {
-			if percent := g.mean(buffered); percent != Unknown {
+			if percent := g.averageNewEntries(buffered); percent != Unknown {
 				return percent
 			}
 		}
@@ -90,16 +90,17 @@ func (s *Sampler) busyPercent(g *sampledGPU, device nvml.Device) int {
 	return Unknown
 }
 
-// mean returns the average of the entries that are newer than g.seen, rounded up, or Unknown if there are none.
-func (g *sampledGPU) mean(buffered []nvml.Sample) int {
+// averageNewEntries returns the average of the entries that are newer than g.lastTimestamp, rounded up, and advances
+// g.lastTimestamp. It returns Unknown if there are none.
+func (g *sampledGPU) averageNewEntries(buffered []nvml.Sample) int {
 	sum := 0
 	count := 0
-	since := g.seen
+	since := g.lastTimestamp
 	for _, entry := range buffered {
 		if entry.TimeStamp > since {
 			sum += int(min(binary.NativeEndian.Uint32(entry.SampleValue[:4]), 100))
 			count++
-			g.seen = max(g.seen, entry.TimeStamp)
+			g.lastTimestamp = max(g.lastTimestamp, entry.TimeStamp)
 		}
 	}
 	if count == 0 {

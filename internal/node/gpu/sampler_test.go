@@ -68,7 +68,7 @@ func TestSampler_SkipsAHungGPU(t *testing.T) {
 	for range 2 {
 		read := s.Read()
 		if len(read) != 2 || read[uuids[0]] != (Sample{50, 2048, 50, 385}) || read[uuids[1]] != (Sample{100, 0, 70, 700}) {
-			t.Errorf("read %+v", read)
+			t.Errorf("samples = %+v, want the simulated loads of GPUs 0 and 1 only", read)
 		}
 	}
 }

@@ -21,12 +21,12 @@ var throttles = []struct {
 // not faults. The result is empty if the GPU runs normally or the driver does not report reasons. Throttle fails if
 // the GPU is unknown or lost, and has no timeout.
 func (l *Library) Throttle(uuid string) ([]string, error) {
-	device, err := l.handle(uuid)
+	device, err := l.deviceOf(uuid)
 	if err != nil {
 		return nil, err
 	}
 	mask, ret := l.clocksMask(device)
-	if ret != nvml.SUCCESS && !unsupported(ret) {
+	if ret != nvml.SUCCESS && !isUnsupported(ret) {
 		l.dropHandle(uuid)
 		return nil, fmt.Errorf("reading the throttle reasons of GPU %s: %w", uuid, ret)
 	}
@@ -34,7 +34,7 @@ func (l *Library) Throttle(uuid string) ([]string, error) {
 }
 
 func (l *Library) clocksMask(device nvml.Device) (uint64, nvml.Return) {
-	if l.has("nvmlDeviceGetCurrentClocksEventReasons") {
+	if l.hasFunction("nvmlDeviceGetCurrentClocksEventReasons") {
 		return device.GetCurrentClocksEventReasons()
 	}
 	return device.GetCurrentClocksThrottleReasons() // the function's name before driver R535

@@ -6,16 +6,16 @@ import (
 	"github.com/NVIDIA/go-nvml/pkg/nvml"
 )
 
-// links counts the active NVLinks of a node's GPUs.
-type links struct {
+// linkCounts counts the active NVLinks of a node's GPUs.
+type linkCounts struct {
 	// direct[i][j] is the number of links from GPU i to GPU j.
 	direct [][]int
 	// switched[i] is the number of links from GPU i to NVSwitches.
 	switched []int
 }
 
-func newLinks(gpus int) links {
-	l := links{direct: make([][]int, gpus), switched: make([]int, gpus)}
+func newLinkCounts(gpus int) linkCounts {
+	l := linkCounts{direct: make([][]int, gpus), switched: make([]int, gpus)}
 	for i := range l.direct {
 		l.direct[i] = make([]int, gpus)
 	}
@@ -31,7 +31,7 @@ type farEnd struct {
 // farEnds returns the remote ends of a GPU's active NVLinks. Drivers before R470 do not report the remote device
 // type, so only links between GPUs are counted there.
 func (l *Library) farEnds(device nvml.Device) []farEnd {
-	knowsKind := l.has("nvmlDeviceGetNvLinkRemoteDeviceType")
+	knowsKind := l.hasFunction("nvmlDeviceGetNvLinkRemoteDeviceType")
 	var ends []farEnd
 	for link := range nvml.NVLINK_MAX_LINKS {
 		if state, ret := device.GetNvLinkState(link); ret != nvml.SUCCESS || state != nvml.FEATURE_ENABLED {
@@ -53,12 +53,12 @@ func (l *Library) farEnds(device nvml.Device) []farEnd {
 }
 
 // countLinks counts each GPU's links by their remote end.
-func countLinks(gpus []GPU, ends [][]farEnd) links {
+func countLinks(gpus []GPU, ends [][]farEnd) linkCounts {
 	byPCI := make(map[string]int, len(gpus))
 	for i, g := range gpus {
 		byPCI[g.PCIBusID] = i
 	}
-	found := newLinks(len(gpus))
+	found := newLinkCounts(len(gpus))
 	for i := range gpus {
 		for _, end := range ends[i] {
 			if end.switched {
@@ -74,7 +74,7 @@ func countLinks(gpus []GPU, ends [][]farEnd) links {
 // addDownLinks adds the switch links that are down, assuming that GPUs of one model on one board are wired alike. A
 // process that first lists a GPU after it has lost a link therefore still assigns it to the right island, and finds
 // it unhealthy.
-func (l links) addDownLinks(gpus []GPU) {
+func (l linkCounts) addDownLinks(gpus []GPU) {
 	full := map[string]int{}
 	for i, g := range gpus {
 		full[g.Model] = max(full[g.Model], l.switched[i])
@@ -85,7 +85,7 @@ func (l links) addDownLinks(gpus []GPU) {
 }
 
 // total returns a GPU's total number of links.
-func (l links) total(gpu int) int {
+func (l linkCounts) total(gpu int) int {
 	all := l.switched[gpu]
 	for _, count := range l.direct[gpu] {
 		all += count
@@ -96,7 +96,7 @@ func (l links) total(gpu int) int {
 // islands returns each GPU's island number. An island is a connected component of full-bandwidth NVLink, and islands
 // are numbered in the order of their lowest GPU. A GPU has full bandwidth through switches if no GPU has more switch
 // links. A directly connected pair has full bandwidth if no pair has more links.
-func islands(l links) []int {
+func islands(l linkCounts) []int {
 	n := len(l.switched)
 	fullSwitched := 0
 	fullDirect := 0

@@ -75,7 +75,7 @@ func (l *Library) Usage(uuid string) (Usage, error) {
 }
 
 func (l *Library) memory(device nvml.Device) (Usage, error) {
-	if l.has("nvmlDeviceGetMemoryInfo_v2") {
+	if l.hasFunction("nvmlDeviceGetMemoryInfo_v2") {
 		switch memory, ret := device.GetMemoryInfo_v2(); ret {
 		case nvml.SUCCESS:
 			return Usage{TotalMiB: memoryMiB(memory.Total), UsedMiB: memoryMiB(memory.Used)}, nil
@@ -97,13 +97,13 @@ func (l *Library) withProcesses(h *handle, usage Usage) (Usage, error) {
 		graphics bool
 	}
 	lists := []list{{read: h.device.GetComputeRunningProcesses}, {read: h.device.GetGraphicsRunningProcesses, graphics: true}}
-	if l.has("nvmlDeviceGetMPSComputeRunningProcesses") {
+	if l.hasFunction("nvmlDeviceGetMPSComputeRunningProcesses") {
 		lists = append(lists, list{read: h.device.GetMPSComputeRunningProcesses})
 	}
 	byPID := map[int]Process{}
 	for _, list := range lists {
 		infos, ret := list.read()
-		if unsupported(ret) {
+		if isUnsupported(ret) {
 			continue
 		}
 		if ret != nvml.SUCCESS {

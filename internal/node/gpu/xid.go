@@ -18,8 +18,8 @@ const (
 	ClassReset
 	// ClassWorkflow makes the GPU unusable until an operator has investigated.
 	ClassWorkflow
-	// ClassLink is ClassWorkflow for NVLink errors: the GPUs on the other ends
-	// of the links cannot work either.
+	// ClassLink is an NVLink error that an operator must investigate. It also makes the GPUs on the other ends of the
+	// links unusable.
 	ClassLink
 	// ClassReboot makes the whole node unusable until it is rebooted.
 	ClassReboot
@@ -83,9 +83,9 @@ func ClassOf(xid uint64) Class {
 	}
 }
 
-// ambiguous reports whether an XID may be either harmless or fatal. The severity
+// isAmbiguous reports whether an XID may be either harmless or fatal. The severity
 // of an NVLink 5 error is in a subcode that NVML events do not carry.
-func ambiguous(xid uint64) bool {
+func isAmbiguous(xid uint64) bool {
 	return ClassOf(xid) == ClassUnknown || xid >= 144 && xid <= 150
 }
 

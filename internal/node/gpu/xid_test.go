@@ -5,22 +5,22 @@ import (
 	"testing"
 )
 
-func TestHarmlessXIDsLeaveTheGPUHealthy(t *testing.T) {
+func TestHealth_HarmlessXIDsLeaveGPUHealthy(t *testing.T) {
 	for _, span := range [][2]uint64{
 		{25, 25}, {37, 41}, {60, 60}, {66, 72}, {75, 77}, {80, 80}, {82, 86}, {88, 89},
 		{93, 93}, {96, 107}, {126, 135}, {139, 139}, {141, 141}, {152, 153},
 	} {
 		for xid := span[0]; xid <= span[1]; xid++ {
 			h := NewHealth(fourGPUs(), testPolicy)
-			h.RecordXID(start, "GPU-2", xid)
-			if unhealthy(h) != nil {
-				t.Errorf("XID %d: unhealthy GPUs %v", xid, unhealthy(h))
+			h.RecordXID(startTime, "GPU-2", xid)
+			if unhealthyIndexes(h) != nil {
+				t.Errorf("XID %d: unhealthy GPUs = %v, want none", xid, unhealthyIndexes(h))
 			}
 		}
 	}
 }
 
-func TestAmbiguousXIDsStopGangsOnlyWhenConfirmed(t *testing.T) {
+func TestHealth_AmbiguousXIDsFailGPUOnlyWhenConfirmed(t *testing.T) {
 	reset := Probe{Action: ActionReset}
 	remap := Probe{RemapPending: true}
 	for _, tc := range []struct {
@@ -42,9 +42,9 @@ func TestAmbiguousXIDsStopGangsOnlyWhenConfirmed(t *testing.T) {
 		for _, event := range tc.events {
 			switch e := event.(type) {
 			case int:
-				h.RecordXID(start, "GPU-2", uint64(e))
+				h.RecordXID(startTime, "GPU-2", uint64(e))
 			case Probe:
-				h.RecordProbe(start, start, "GPU-2", e)
+				h.RecordProbe(startTime, startTime, "GPU-2", e)
 			}
 		}
 		var failed []int
@@ -53,17 +53,17 @@ func TestAmbiguousXIDsStopGangsOnlyWhenConfirmed(t *testing.T) {
 				failed = append(failed, s.GPU.Index)
 			}
 		}
-		if !slices.Equal(failed, tc.failed) || !slices.Contains(unhealthy(h), 2) {
-			t.Errorf("%v: failed %v, want %v; unhealthy %v", tc.events, failed, tc.failed, unhealthy(h))
+		if !slices.Equal(failed, tc.failed) || !slices.Contains(unhealthyIndexes(h), 2) {
+			t.Errorf("%v: failed %v, want %v; unhealthy %v", tc.events, failed, tc.failed, unhealthyIndexes(h))
 		}
 	}
 }
 
-func TestAMinorFaultDoesNotHideAFatalFaultOfAPeer(t *testing.T) {
+func TestHealth_MinorFaultDoesNotHideFatalPeerFault(t *testing.T) {
 	h := NewHealth(fourGPUs(), testPolicy)
-	h.RecordProbe(start, start, "GPU-0", Probe{RemapPending: true})
-	h.RecordXID(start, "GPU-2", xidOffTheBus)
+	h.RecordProbe(startTime, startTime, "GPU-0", Probe{RemapPending: true})
+	h.RecordXID(startTime, "GPU-2", xidOffTheBus)
 	if s := h.Statuses()[0]; !s.Failed {
-		t.Errorf("GPU 0: %+v", s)
+		t.Errorf("GPU 0 = %+v, want it failed", s)
 	}
 }

@@ -39,7 +39,7 @@ func (s *Server) OrderCheck(uuid string, c *linkpb.Check) bool {
 	}
 }
 
-func (s *Server) checked(uuids []string, m *linkpb.CheckResult) {
+func (s *Server) observeCheckResult(uuids []string, m *linkpb.CheckResult) {
 	if m != nil && len(m.Reached) <= maxCheckPeers {
 		m.BlobError = strings.Clone(truncate(m.BlobError, maxErrorBytes))
 		s.observe(Checked{uuids, m})
@@ -57,9 +57,9 @@ func newChecker(run func(context.Context, *linkpb.Check) *linkpb.CheckResult) *c
 	return &checker{run: run, running: make(chan struct{}, maxChecks), results: make(chan *linkpb.CheckResult)}
 }
 
-// deliver returns an order handler that starts checks, and passes other orders to next. A check is canceled when its
-// stream ends, because its ID means nothing to another leader.
-func (c *checker) deliver(next func(context.Context, *linkpb.NodeOrder)) func(context.Context, *linkpb.NodeOrder) {
+// orderHandler returns an order handler that starts checks, and passes other orders to next. A check is canceled when
+// its stream ends, because its ID means nothing to another leader.
+func (c *checker) orderHandler(next func(context.Context, *linkpb.NodeOrder)) func(context.Context, *linkpb.NodeOrder) {
 	return func(ctx context.Context, order *linkpb.NodeOrder) {
 		check := order.GetCheck()
 		if check == nil {

@@ -24,7 +24,9 @@ func TestOrderCheck_SlowCheckDelaysNoOther(t *testing.T) {
 			return &linkpb.CheckResult{Reached: []bool{true, false}, BlobError: "\xffdenied"}
 		},
 	}
-	background(t, func(ctx context.Context) error { return RunNode(ctx, clientOf(a.address), 100*time.Millisecond, node) })
+	runInBackground(t, func(ctx context.Context) error {
+		return RunNode(ctx, clientConfigFor(a.address), 100*time.Millisecond, node)
+	})
 	await[DriverHello](t, a.recorder, 1)
 	a.OrderCheck("GPU-0", &linkpb.Check{Id: 2, BlobUrl: "file:///hangs"})
 	a.OrderCheck("GPU-0", &linkpb.Check{Id: 3, Peers: []string{"a", "b"}})

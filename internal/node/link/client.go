@@ -35,8 +35,8 @@ type ClientConfig struct {
 	DialRelay func() (net.Conn, error)
 	// deadAfter and resendFirst override the package constants in tests.
 	deadAfter, resendFirst time.Duration
-	// leaderless is how long the client stays with an agent that knows no leader before it tries another.
-	leaderless time.Duration
+	// leaderlessTimeout is how long the client stays with an agent that knows no leader. It then tries another agent.
+	leaderlessTimeout time.Duration
 	// dialOptions lets tests replace the network.
 	dialOptions []grpc.DialOption
 }
@@ -45,9 +45,9 @@ type ClientConfig struct {
 type endpoint[R, O any] struct {
 	name string
 	open func(context.Context, linkpb.LinkClient) (grpc.BidiStreamingClient[R, O], error)
-	// pump sends the hello, and then sends reports until its context ends. It returns errClosed once it has nothing
-	// more to send on this stream.
-	pump func(ctx context.Context, send func(*R) error) error
+	// sendReports sends the hello, and then sends reports until its context ends. It returns errClosed once it has
+	// nothing more to send on this stream.
+	sendReports func(ctx context.Context, send func(*R) error) error
 	// leader returns the Leader message in an order, or nil.
 	leader func(*O) *linkpb.Leader
 	// lease returns the Lease in an order, or nil. The field is nil for streams without leases.
@@ -61,7 +61,7 @@ type endpoint[R, O any] struct {
 	lastAgent *string
 }
 
-var errMoved = errors.New("another agent is the leader")
+var errRedirected = errors.New("another agent is the leader")
 var errDead = errors.New("no answer from the agent")
 
 // errTimeout wraps errDead for an agent that may only be slow.
@@ -72,8 +72,9 @@ var errLeaderless = errors.New("the agent knows no reachable leader")
 // endpoint's last report.
 func run[R, O any](ctx context.Context, cfg ClientConfig, e endpoint[R, O]) error {
 	cfg.deadAfter = cmp.Or(cfg.deadAfter, deadAfter)
-	// Relayed renewals would hide a keeper's broken connection. This option makes grpc-go set TCP_USER_TIMEOUT, so
-	// that an unacknowledged report closes the connection. A stream is never idle for long enough to cause a ping.
+	// A keeper whose own connection is broken would not notice, because it still gets renewals through the relay.
+	// This option makes grpc-go set TCP_USER_TIMEOUT, so that an unacknowledged report closes the connection. The
+	// option causes no pings, because a stream is never idle for an hour.
 	unacknowledged := grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: time.Hour, Timeout: unacknowledgedLimit})
 	s := newSearch(cfg, e.name)
 	d := newDialer(cfg.Credentials, append([]grpc.DialOption{unacknowledged}, cfg.dialOptions...)...)
@@ -96,7 +97,7 @@ func run[R, O any](ctx context.Context, cfg ClientConfig, e endpoint[R, O]) erro
 			}
 			return nil
 		}
-		s.ended(address, result)
+		s.recordResult(address, result)
 	}
 }
 
@@ -111,27 +112,27 @@ type problemLog struct {
 	warned           bool
 }
 
-func (t *problemLog) warnOnce(problem string, err error, args ...any) {
-	if err.Error() != t.lastLogged {
-		t.lastLogged = err.Error()
-		t.log.Warn(problem, append(args, "error", err)...)
+func (p *problemLog) warnOnce(problem string, err error, args ...any) {
+	if err.Error() != p.lastLogged {
+		p.lastLogged = err.Error()
+		p.log.Warn(problem, append(args, "error", err)...)
 	}
 }
 
 // streamEnded records the error that ended a stream.
-func (t *problemLog) streamEnded(address string, err error) {
-	t.log.Debug("link stream ended", "address", address, "error", err)
+func (p *problemLog) streamEnded(address string, err error) {
+	p.log.Debug("link stream ended", "address", address, "error", err)
 	switch {
 	case isPermanent(err):
-		t.warnOnce("cannot connect to gangd", err, "address", address)
+		p.warnOnce("cannot connect to gangd", err, "address", address)
 	case !errors.Is(err, errDead):
-		t.unreachableSince = time.Time{}
-		t.warned = false
-	case t.unreachableSince.IsZero():
-		t.unreachableSince = time.Now()
-	case !t.warned && time.Since(t.unreachableSince) > t.warnAfter:
-		t.warned = true
-		t.log.Warn("gangd is unreachable; retrying", "address", address, "error", err,
+		p.unreachableSince = time.Time{}
+		p.warned = false
+	case p.unreachableSince.IsZero():
+		p.unreachableSince = time.Now()
+	case !p.warned && time.Since(p.unreachableSince) > p.warnAfter:
+		p.warned = true
+		p.log.Warn("gangd is unreachable; retrying", "address", address, "error", err,
 			"mend", "check that an agent is running there; if it uses TLS, set gangd_ca_file to its CA")
 	}
 }
@@ -176,7 +177,7 @@ func runStream[R, O any](ctx context.Context, address string, s *search, d *dial
 	}
 	pumped := make(chan error, 1)
 	go func() {
-		err := e.pump(ctx, stream.Send)
+		err := e.sendReports(ctx, stream.Send)
 		if errors.Is(err, errClosed) {
 			stream.CloseSend() // never fails; the agent ends the stream once it has read everything
 		} else if err != nil && !errors.Is(err, io.EOF) { // Send returns only io.EOF for an ended stream, and Recv returns the cause
@@ -203,13 +204,13 @@ type agentWatch struct {
 	responded, wasLeader       bool
 	lastLeader                 *linkpb.Leader
 	deadTimer, leaderlessTimer *time.Timer
-	reconnectDelay             time.Duration // from the leader
+	reconnectDelay             time.Duration // the delay that the leader requested
 }
 
 func watchAgent(cancel context.CancelCauseFunc, s *search, address string) *agentWatch {
 	return &agentWatch{
 		search: s, address: address,
-		deadTimer:       time.AfterFunc(s.timeouts.connecting(address), func() { cancel(errTimeout) }),
+		deadTimer:       time.AfterFunc(s.timeouts.firstMessage(address), func() { cancel(errTimeout) }),
 		leaderlessTimer: time.AfterFunc(math.MaxInt64, func() { cancel(errLeaderless) }),
 	}
 }
@@ -223,7 +224,7 @@ func (w *agentWatch) stop() {
 // redirect to that leader now.
 func (w *agentWatch) onMessage(leader *linkpb.Leader) bool {
 	w.responded = true
-	w.deadTimer.Reset(w.search.timeouts.connected(w.address))
+	w.deadTimer.Reset(w.search.timeouts.nextMessage(w.address))
 	if leader == nil || w.lastLeader != nil && leader.Self == w.lastLeader.Self && leader.Address == w.lastLeader.Address {
 		return false
 	}
@@ -240,7 +241,7 @@ func (w *agentWatch) onMessage(leader *linkpb.Leader) bool {
 		w.leaderlessTimer.Reset(w.search.leaderlessWaits.NextBackOff())
 	default:
 		w.search.timeouts.setLeader(leader.Address)
-		wait := w.search.distrust(leader.Address)
+		wait := w.search.remainingDistrust(leader.Address)
 		if wait <= 0 {
 			return true
 		}
@@ -276,7 +277,7 @@ func receive[R, O any](ctx context.Context, stream grpc.BidiStreamingClient[R, O
 			stopRelay()
 		}
 		if handle(ctx, order) {
-			return leader.Address, errMoved
+			return leader.Address, errRedirected
 		}
 		if leader.GetSelf() && e.relay != nil {
 			stopRelay = runUntilStopped(ctx, func(ctx context.Context) {
@@ -320,7 +321,7 @@ type Node struct {
 func RunNode(ctx context.Context, cfg ClientConfig, interval time.Duration, n Node) error {
 	cache := cmp.Or[Cache](n.Cache, noCache{})
 	checks := newChecker(n.Check)
-	deliver := deliverDecodes(cfg, n.Decode, checks.deliver(deliverDownloads(cache)))
+	deliver := deliverDecodes(cfg, n.Decode, checks.orderHandler(deliverDownloads(cache)))
 	relay := cmp.Or(n.Relay, NewRelay())
 	renewEvery := requestedRenewalInterval(cmp.Or(cfg.deadAfter, deadAfter))
 	var overloaded, answersRequests atomic.Bool
@@ -339,7 +340,7 @@ func RunNode(ctx context.Context, cfg ClientConfig, interval time.Duration, n No
 		var requested time.Time
 		send := func(report *linkpb.NodeReport) error {
 			// Request a renewal now if the next heartbeat would be too late for it.
-			if answersRequests.Load() && time.Since(requested) > renewEvery+slot-period() {
+			if answersRequests.Load() && time.Since(requested) > renewEvery+sendSlot-period() {
 				report.Renew = relay.request()
 				requested = time.Now()
 			}
@@ -373,8 +374,8 @@ func RunNode(ctx context.Context, cfg ClientConfig, interval time.Duration, n No
 		open: func(ctx context.Context, c linkpb.LinkClient) (grpc.BidiStreamingClient[linkpb.NodeReport, linkpb.NodeOrder], error) {
 			return c.Node(ctx)
 		},
-		pump:   pump,
-		leader: (*linkpb.NodeOrder).GetLeader,
+		sendReports: pump,
+		leader:      (*linkpb.NodeOrder).GetLeader,
 		deliver: func(ctx context.Context, o *linkpb.NodeOrder) {
 			if leader := o.GetLeader(); leader != nil {
 				overloaded.Store(leader.Overloaded)
@@ -392,7 +393,7 @@ func RunNode(ctx context.Context, cfg ClientConfig, interval time.Duration, n No
 // RunDevice reports a node's GPUs to the leader. It sends each new inventory immediately, and resends the latest one
 // at intervals that grow from resendFirst to resendMax. It returns when ctx ends.
 func RunDevice(ctx context.Context, cfg ClientConfig, inventory <-chan []*linkpb.Gpu) error {
-	d := deviceReporter{boot: BootID(), inventory: inventory, firstPause: cmp.Or(cfg.resendFirst, resendFirst)}
+	d := deviceReporter{bootID: BootID(), inventory: inventory, firstResendDelay: cmp.Or(cfg.resendFirst, resendFirst)}
 	resend := time.NewTimer(math.MaxInt64)
 	defer resend.Stop()
 	for {
@@ -403,9 +404,9 @@ func RunDevice(ctx context.Context, cfg ClientConfig, inventory <-chan []*linkpb
 				continue
 			}
 		case <-resend.C:
-			d.pause = min(resendFactor*d.pause, resendMax)
-			if time.Since(d.changed) < resendUnhealthyFor && d.anyUnusable() {
-				d.pause = d.firstPause
+			d.resendDelay = min(resendFactor*d.resendDelay, resendMax)
+			if time.Since(d.changedAt) < resendUnhealthyFor && d.anyUnusable() {
+				d.resendDelay = d.firstResendDelay
 			}
 		case <-ctx.Done():
 			return ctx.Err()
@@ -413,19 +414,19 @@ func RunDevice(ctx context.Context, cfg ClientConfig, inventory <-chan []*linkpb
 		if err := run(ctx, cfg, d.endpoint()); err != nil {
 			return err
 		}
-		resend.Reset(d.pause/2 + rand.N(d.pause/2+1)) // jitter, so that thousands of nodes do not reconnect together
+		resend.Reset(d.resendDelay/2 + rand.N(d.resendDelay/2+1)) // jitter, so that thousands of nodes do not reconnect together
 	}
 }
 
 // deviceReporter holds a device plugin's latest inventory, and its resend schedule.
 type deviceReporter struct {
-	boot       string
-	inventory  <-chan []*linkpb.Gpu
-	latest     []*linkpb.Gpu
-	changed    time.Time
-	pause      time.Duration // delay until the next resend
-	firstPause time.Duration
-	lastAgent  string
+	bootID           string
+	inventory        <-chan []*linkpb.Gpu
+	latest           []*linkpb.Gpu
+	changedAt        time.Time
+	resendDelay      time.Duration // delay until the next resend
+	firstResendDelay time.Duration
+	lastAgent        string
 }
 
 func (d *deviceReporter) anyUnusable() bool {
@@ -438,8 +439,8 @@ func (d *deviceReporter) update(next []*linkpb.Gpu, open bool) {
 		return
 	}
 	d.latest = next
-	d.changed = time.Now()
-	d.pause = d.firstPause
+	d.changedAt = time.Now()
+	d.resendDelay = d.firstResendDelay
 }
 
 func (d *deviceReporter) endpoint() endpoint[linkpb.DeviceReport, linkpb.DeviceOrder] {
@@ -448,13 +449,13 @@ func (d *deviceReporter) endpoint() endpoint[linkpb.DeviceReport, linkpb.DeviceO
 		open: func(ctx context.Context, c linkpb.LinkClient) (grpc.BidiStreamingClient[linkpb.DeviceReport, linkpb.DeviceOrder], error) {
 			return c.Device(ctx)
 		},
-		pump: func(_ context.Context, send func(*linkpb.DeviceReport) error) error {
+		sendReports: func(_ context.Context, send func(*linkpb.DeviceReport) error) error {
 			select {
 			case next, open := <-d.inventory: // arrived while gangd was unreachable
 				d.update(next, open)
 			default:
 			}
-			if err := send(&linkpb.DeviceReport{Protocol: Protocol, BootId: d.boot, Gpus: d.latest}); err != nil {
+			if err := send(&linkpb.DeviceReport{Protocol: Protocol, BootId: d.bootID, Gpus: d.latest}); err != nil {
 				return err
 			}
 			return errClosed
@@ -475,10 +476,10 @@ func RunKeeper(ctx context.Context, cfg ClientConfig, hello func() *linkpb.Admit
 		open: func(ctx context.Context, c linkpb.LinkClient) (grpc.BidiStreamingClient[linkpb.KeeperReport, linkpb.KeeperOrder], error) {
 			return c.Keeper(ctx)
 		},
-		pump:   keeperPump(hello, out),
-		leader: (*linkpb.KeeperOrder).GetLeader,
-		lease:  (*linkpb.KeeperOrder).GetLease,
-		relay:  relayedRenewals(cfg.DialRelay),
+		sendReports: keeperPump(hello, out),
+		leader:      (*linkpb.KeeperOrder).GetLeader,
+		lease:       (*linkpb.KeeperOrder).GetLease,
+		relay:       relayedRenewals(cfg.DialRelay),
 		deliver: deliverExecs(cfg, func(ctx context.Context, o *linkpb.KeeperOrder) {
 			out.answerProbe(o)
 			select {
@@ -496,7 +497,7 @@ func keeperPump(hello func() *linkpb.Admit, out *Queue) func(context.Context, fu
 		if err := send(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Admit{Admit: admit}}); err != nil {
 			return err
 		}
-		for _, r := range out.restart() {
+		for _, r := range out.prepareNewStream() {
 			if err := send(r); err != nil {
 				return err
 			}

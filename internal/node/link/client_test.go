@@ -22,7 +22,7 @@ import (
 )
 
 func runNode(t *testing.T, cfg ClientConfig, uuids ...string) {
-	background(t, func(ctx context.Context) error {
+	runInBackground(t, func(ctx context.Context) error {
 		return RunNode(ctx, cfg, 5*time.Millisecond, Node{Hello: func() *linkpb.NodeHello { return helloOf(uuids...).GetHello() }})
 	})
 }
@@ -35,7 +35,7 @@ func TestRunKeeper_ReturnsOnceItsLastReportsAreRead(t *testing.T) {
 	ctx := testContext(t)
 	go func() {
 		hello := func() *linkpb.Admit { return &linkpb.Admit{Lane: "l", Allocation: "a"} }
-		last <- RunKeeper(ctx, clientOf(a.address), hello, queue, make(chan *linkpb.KeeperOrder, 100))
+		last <- RunKeeper(ctx, clientConfigFor(a.address), hello, queue, make(chan *linkpb.KeeperOrder, 100))
 	}()
 	await[KeeperReported](t, a.recorder, 1)
 	for range 500 {
@@ -43,20 +43,20 @@ func TestRunKeeper_ReturnsOnceItsLastReportsAreRead(t *testing.T) {
 	}
 	queue.Close()
 	if err := <-last; err != nil {
-		t.Errorf("it left with: %v", err)
+		t.Errorf("RunKeeper = %v, want nil", err)
 	}
 	if received := await[KeeperReported](t, a.recorder, 0); len(received) != 501 {
-		t.Errorf("%d reports were read when it had left, want 501", len(received))
+		t.Errorf("%d reports were read when RunKeeper returned, want 501", len(received))
 	}
 }
 
-func TestNodesFollowTheLeader(t *testing.T) {
+func TestRunNode_FollowsRedirectsToLeader(t *testing.T) {
 	b := startAgent(t, "", asLeader(gang.Fence{Epoch: 1, Index: 1}))
 	a := startAgent(t, "", func(s *Server) { s.SetLeader(false, b.address, gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 1}}) })
-	runNode(t, clientOf(a.address), "u0")
+	runNode(t, clientConfigFor(a.address), "u0")
 	hello := await[DriverHello](t, b.recorder, 1)[0].Hello
 	if !slices.Equal(hello.GpuUuids, []string{"u0"}) || hello.Protocol != Protocol {
-		t.Errorf("the leader heard %v", hello)
+		t.Errorf("the leader received the hello %v, want GPU u0 and the current protocol", hello)
 	}
 	// Agent a becomes the leader while the stream is open.
 	before := len(await[DriverHello](t, a.recorder, 0))
@@ -71,21 +71,21 @@ func TestNodesFollowTheLeader(t *testing.T) {
 func TestRunNode_ReconnectsToTheSameAgentOnRequest(t *testing.T) {
 	a := startAgent(t, "", nil)
 	lookups := new(atomic.Int32)
-	cfg := clientOf()
+	cfg := clientConfigFor()
 	cfg.Resolver = resolverFunc(func() []string {
 		lookups.Add(1)
 		return []string{a.address}
 	})
 	// The node sends heartbeats constantly, so it is also sending when its stream ends.
 	node := Node{Hello: func() *linkpb.NodeHello { return &linkpb.NodeHello{GpuUuids: []string{"u0"}} }}
-	background(t, func(ctx context.Context) error { return RunNode(ctx, cfg, 10*time.Microsecond, node) })
+	runInBackground(t, func(ctx context.Context) error { return RunNode(ctx, cfg, 10*time.Microsecond, node) })
 	await[DriverHello](t, a.recorder, 1)
 	for term := range uint64(20) {
 		a.SetLeader(true, "", gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: term + 1}})
 		await[DriverHello](t, a.recorder, int(term)+2)
 	}
 	if n := lookups.Load(); n != 1 {
-		t.Errorf("it has asked for addresses %d times", n)
+		t.Errorf("the node looked up addresses %d times, want 1", n)
 	}
 }
 
@@ -93,9 +93,9 @@ func TestRunNode_ReconnectsToTheSameAgentOnRequest(t *testing.T) {
 func TestClient_StaysBrieflyWithALeaderlessAgent(t *testing.T) {
 	a := startAgent(t, "", func(s *Server) { s.renewEvery = 20 * time.Millisecond })
 	orders := make(chan *linkpb.KeeperOrder, 100)
-	background(t, func(ctx context.Context) error {
+	runInBackground(t, func(ctx context.Context) error {
 		hello := func() *linkpb.Admit { return admitOf("lane", linkpb.LaneState_LANE_STATE_BUSY).GetAdmit() }
-		return RunKeeper(ctx, clientOf(a.address), hello, NewQueue(10), orders)
+		return RunKeeper(ctx, clientConfigFor(a.address), hello, NewQueue(10), orders)
 	})
 	for leases := 0; leases < 3; {
 		if receiveOrder(t, orders).GetLease() != nil {
@@ -103,7 +103,7 @@ func TestClient_StaysBrieflyWithALeaderlessAgent(t *testing.T) {
 		}
 	}
 	if got := await[KeeperReported](t, a.recorder, 1); len(got) != 1 {
-		t.Errorf("the keeper said hello %d times", len(got))
+		t.Errorf("the keeper sent its hello %d times, want 1", len(got))
 	}
 }
 
@@ -113,7 +113,7 @@ func receiveOrder(t *testing.T, orders <-chan *linkpb.KeeperOrder) *linkpb.Keepe
 	case order := <-orders:
 		return order
 	case <-time.After(testTimeout):
-		t.Fatal("no order came")
+		t.Fatal("timed out waiting for an order")
 		return nil
 	}
 }
@@ -131,9 +131,9 @@ func TestRunKeeper_ReplaysReportsAfterReconnecting(t *testing.T) {
 		}
 		return []*linkpb.KeeperReport{readyOf("again")}
 	})
-	background(t, func(ctx context.Context) error {
+	runInBackground(t, func(ctx context.Context) error {
 		hello := func() *linkpb.Admit { return admitOf("lane", linkpb.LaneState(state.Load())).GetAdmit() }
-		return RunKeeper(ctx, clientOf(a.address), hello, queue, make(chan *linkpb.KeeperOrder, 100))
+		return RunKeeper(ctx, clientConfigFor(a.address), hello, queue, make(chan *linkpb.KeeperOrder, 100))
 	})
 	await[KeeperReported](t, a.recorder, 1)
 	queue.Put(readyOf("first"))
@@ -162,7 +162,7 @@ func checkReports(t *testing.T, got []KeeperReported, want ...string) {
 		}
 	}
 	if !slices.Equal(summaries, want) {
-		t.Errorf("gangd heard %q, want %q", summaries, want)
+		t.Errorf("the agent received %q, want %q", summaries, want)
 	}
 }
 
@@ -173,9 +173,9 @@ func TestRunKeeper_SendsQueuedReportsAfterTheReplay(t *testing.T) {
 	queue.Put(stepOf(2))
 	queue.Replay(func() []*linkpb.KeeperReport { return []*linkpb.KeeperReport{readyOf("again")} })
 	a := startAgent(t, "", nil)
-	background(t, func(ctx context.Context) error {
+	runInBackground(t, func(ctx context.Context) error {
 		hello := func() *linkpb.Admit { return admitOf("lane", linkpb.LaneState_LANE_STATE_BUSY).GetAdmit() }
-		return RunKeeper(ctx, clientOf(a.address), hello, queue, make(chan *linkpb.KeeperOrder, 100))
+		return RunKeeper(ctx, clientConfigFor(a.address), hello, queue, make(chan *linkpb.KeeperOrder, 100))
 	})
 	checkReports(t, await[KeeperReported](t, a.recorder, 4), "admit BUSY", "ready again", "step 1", "step 2")
 }
@@ -185,9 +185,9 @@ func TestRunDevice_ReportsItsInventoryAndDisconnects(t *testing.T) {
 	a := startAgent(t, "", asLeader(gang.Fence{Epoch: 1, Index: 1}))
 	follower := startAgent(t, "", func(s *Server) { s.SetLeader(false, a.address, gang.Sealed{}) })
 	inventory := make(chan []*linkpb.Gpu)
-	cfg := clientOf(follower.address)
+	cfg := clientConfigFor(follower.address)
 	cfg.resendFirst = 20 * time.Millisecond
-	background(t, func(ctx context.Context) error { return RunDevice(ctx, cfg, inventory) })
+	runInBackground(t, func(ctx context.Context) error { return RunDevice(ctx, cfg, inventory) })
 	inventory <- []*linkpb.Gpu{{Uuid: "u0", Healthy: true}}
 	await[Inventory](t, a.recorder, 2)
 	inventory <- []*linkpb.Gpu{{Uuid: "u0", Reason: "XID 79"}}
@@ -197,7 +197,7 @@ func TestRunDevice_ReportsItsInventoryAndDisconnects(t *testing.T) {
 		reported := await[Inventory](t, a.recorder, n)
 		if first := slices.IndexFunc(reported, unhealthy); first >= 0 && len(reported) > first+2 {
 			if !unhealthy(reported[first+2]) {
-				t.Errorf("after that it told %v", reported[first+2])
+				t.Errorf("the resent inventory = %v, want the unhealthy GPU", reported[first+2])
 			}
 			break
 		}
@@ -205,7 +205,7 @@ func TestRunDevice_ReportsItsInventoryAndDisconnects(t *testing.T) {
 	reported, _ := follower.all()
 	reported = slices.DeleteFunc(reported, func(e Event) bool { _, is := e.(Inventory); return !is })
 	if len(reported) > 1 { // zero is possible too, if the follower redirected quickly
-		t.Errorf("the agent that does not lead was told again: %v", reported)
+		t.Errorf("the follower received more than one inventory: %v", reported)
 	}
 }
 
@@ -216,9 +216,9 @@ func TestRunDevice_WaitsForALeader(t *testing.T) {
 		a := startAgent(t, "", nil)
 		inventory := make(chan []*linkpb.Gpu, 1)
 		inventory <- []*linkpb.Gpu{{Uuid: "u0"}}
-		cfg := clientOf(a.address)
+		cfg := clientConfigFor(a.address)
 		cfg.resendFirst = time.Hour
-		background(t, func(ctx context.Context) error { return RunDevice(ctx, cfg, inventory) })
+		runInBackground(t, func(ctx context.Context) error { return RunDevice(ctx, cfg, inventory) })
 		await[Inventory](t, a.recorder, 1)
 		a.SetLeader(true, "", gang.Sealed{Fence: gang.Fence{Epoch: 1, Index: 1}})
 		await[Inventory](t, a.recorder, 2)
@@ -231,8 +231,8 @@ func TestClient_LeavesALeaderlessAgent(t *testing.T) {
 	lost := startAgent(t, "", nil)
 	leader := startAgent(t, "", asLeader(gang.Fence{Epoch: 1, Index: 1}))
 	lookups := new(atomic.Int32)
-	cfg := clientOf()
-	cfg.leaderless = 10 * time.Millisecond
+	cfg := clientConfigFor()
+	cfg.leaderlessTimeout = 10 * time.Millisecond
 	cfg.Resolver = resolverFunc(func() []string {
 		switch lookups.Add(1) {
 		case 1:
@@ -261,7 +261,7 @@ func TestClient_LeavesAnUnresponsiveAddress(t *testing.T) {
 	defer unresponsive.Close()
 	a := startAgent(t, "", nil)
 	lookups := new(atomic.Int32)
-	cfg := clientOf()
+	cfg := clientConfigFor()
 	cfg.deadAfter = 50 * time.Millisecond
 	cfg.Resolver = resolverFunc(func() []string {
 		if lookups.Add(1) == 1 {
@@ -273,7 +273,7 @@ func TestClient_LeavesAnUnresponsiveAddress(t *testing.T) {
 	started := time.Now()
 	await[DriverHello](t, a.recorder, 1)
 	if took := time.Since(started); took > 10*time.Second {
-		t.Errorf("it took %s to leave an address that says nothing", took)
+		t.Errorf("the node took %s to leave an unresponsive address", took)
 	}
 }
 
@@ -288,21 +288,21 @@ func TestClient_LogsAnUnreachableAgentOnce(t *testing.T) {
 	r := newRecorder()
 	a := serveAgent(t, NewServer(hclog.NewNullLogger(), r.observe, Guard{TLS: tlsConfig}), r)
 	lines := make(chan string, 100)
-	cfg := clientOf(a.address) // without TLS
+	cfg := clientConfigFor(a.address) // without TLS
 	cfg.deadAfter = 20 * time.Millisecond
 	cfg.Log = hclog.New(&hclog.LoggerOptions{Level: hclog.Warn, Output: lineWriter(lines)})
 	runNode(t, cfg, "u0")
 	select {
 	case line := <-lines:
 		if !strings.Contains(line, "gangd_ca_file") || !strings.Contains(line, a.address) {
-			t.Errorf("it says %s", line)
+			t.Errorf("log line = %s, want the address and gangd_ca_file", line)
 		}
 	case <-testContext(t).Done():
-		t.Fatal("nothing is said")
+		t.Fatal("the node logged nothing")
 	}
 	select {
 	case line := <-lines:
-		t.Errorf("it says more: %s", line)
+		t.Errorf("the node logged a second line: %s", line)
 	case <-time.After(300 * time.Millisecond):
 	}
 }
@@ -317,9 +317,9 @@ func (w lineWriter) Write(line []byte) (int, error) {
 // A node leaves an agent that responded once and then stopped responding.
 func TestClient_LeavesAnAgentThatStopsResponding(t *testing.T) {
 	a := startAgent(t, "", func(s *Server) { s.renewEvery = time.Hour })
-	cfg := clientOf(a.address)
+	cfg := clientConfigFor(a.address)
 	cfg.deadAfter = 50 * time.Millisecond
-	background(t, func(ctx context.Context) error {
+	runInBackground(t, func(ctx context.Context) error {
 		hello := func() *linkpb.Admit { return admitOf("lane", linkpb.LaneState_LANE_STATE_NEW).GetAdmit() }
 		return RunKeeper(ctx, cfg, hello, NewQueue(1), make(chan *linkpb.KeeperOrder, 100))
 	})
@@ -340,7 +340,7 @@ func TestClient_DelaysRedirectsToAFailedAgent(t *testing.T) {
 			}
 			defer gone.Close()
 			a := startAgent(t, "", func(s *Server) { s.SetLeader(false, gone.Addr().String(), gang.Sealed{}) })
-			cfg := clientOf(a.address)
+			cfg := clientConfigFor(a.address)
 			cfg.deadAfter = 600 * time.Millisecond
 			runNode(t, cfg, "u0")
 			var leftAt time.Time
@@ -350,7 +350,7 @@ func TestClient_DelaysRedirectsToAFailedAgent(t *testing.T) {
 					t.Fatal(err)
 				}
 				if elapsed := time.Since(leftAt); attempt > 0 && elapsed < cfg.deadAfter/2 {
-					t.Errorf("it was back at the agent after %s", elapsed)
+					t.Errorf("the node returned to the failed agent after only %s", elapsed)
 				}
 				serveConn(conn)
 				leftAt = time.Now()
@@ -367,10 +367,10 @@ func TestQueueLimits(t *testing.T) {
 		want    []string
 		dropped int
 	}{
-		{"what fits is kept in order", reports(stepOf(1), readyOf("a"), stepOf(2)), []string{"step 1", "ready a", "step 2"}, 0},
-		{"the oldest step gives way", reports(readyOf("a"), stepOf(1), stepOf(2), readyOf("b")), []string{"ready a", "step 2", "ready b"}, 1},
-		{"also to a step", reports(stepOf(1), stepOf(2), stepOf(3), stepOf(4), stepOf(5)), []string{"step 3", "step 4", "step 5"}, 2},
-		{"and to what is said at the end of a flood", reports(stageOf("a"), missedOf(1), stageOf("b"), readyOf("a"), readyOf("b"), readyOf("c")), []string{"ready a", "ready b", "ready c"}, 3},
+		{"reports within the limit keep their order", reports(stepOf(1), readyOf("a"), stepOf(2)), []string{"step 1", "ready a", "step 2"}, 0},
+		{"the oldest step is dropped", reports(readyOf("a"), stepOf(1), stepOf(2), readyOf("b")), []string{"ready a", "step 2", "ready b"}, 1},
+		{"a new step displaces the oldest", reports(stepOf(1), stepOf(2), stepOf(3), stepOf(4), stepOf(5)), []string{"step 3", "step 4", "step 5"}, 2},
+		{"essential reports displace all progress reports", reports(stageOf("a"), missedOf(1), stageOf("b"), readyOf("a"), readyOf("b"), readyOf("c")), []string{"ready a", "ready b", "ready c"}, 3},
 		{"without steps the newest is refused", reports(readyOf("a"), readyOf("b"), readyOf("c"), readyOf("d"), stepOf(1)), []string{"ready a", "ready b", "ready c"}, 2},
 	} {
 		q := NewQueue(3)
@@ -471,7 +471,7 @@ func TestChain(t *testing.T) {
 	broken := brokenResolver{errors.New("Consul is away")}
 	got, err := Chain(broken, Static([]string{"a:1"}), Static([]string{"b:1"})).Addresses(testContext(t))
 	if err != nil || !slices.Equal(got, []string{"a:1", "b:1"}) {
-		t.Errorf("found %v, %v: what one resolver cannot tell another may", got, err)
+		t.Errorf("addresses = %v, %v; want those of the two working resolvers", got, err)
 	}
 	_, err = Chain(broken, Static(nil)).Addresses(testContext(t))
 	if !errors.Is(err, broken.err) || !strings.Contains(err.Error(), "gangd_addrs") {

@@ -39,7 +39,7 @@ func TestDecode(t *testing.T) {
 	}
 	alive, kill := context.WithCancel(t.Context())
 	defer kill()
-	go RunNode(alive, clientOf(a.address), 100*time.Millisecond, node)
+	go RunNode(alive, clientConfigFor(a.address), 100*time.Millisecond, node)
 	await[DriverHello](t, a.recorder, 1)
 	if got := a.Decoders(); !slices.Equal(got, []Decoder{{Key: "GPU-0", Name: "n", Slots: MaxDecoders}}) {
 		t.Errorf("the decoders are %v", got)
@@ -48,7 +48,7 @@ func TestDecode(t *testing.T) {
 		t.Errorf("got %d of %d bytes: %v", len(got), len(large), err)
 	}
 	if _, err := a.Decode(t.Context(), "GPU-0", []byte("fail")); err == nil || err.Error() != "no codec" {
-		t.Errorf("a failed job returns %v", err)
+		t.Errorf("Decode of a failing job = %v, want the job's error", err)
 	}
 	wanted, abandon := context.WithCancel(t.Context())
 	for _, interrupt := range []func(){abandon, kill} {

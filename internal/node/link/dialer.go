@@ -18,7 +18,7 @@ const idleConnLifetime = 4 * time.Second
 type dialer struct {
 	credentials Credentials
 	options     []grpc.DialOption
-	idleConns   map[string]idleConn // by address
+	idleConns   map[string]idleConn // keyed by agent address
 }
 
 type idleConn struct {
@@ -36,10 +36,10 @@ func (d *dialer) connect(ctx context.Context, address string) (context.Context, 
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", errCredentials, err)
 	}
-	s, found := d.idleConns[address]
+	idle, found := d.idleConns[address]
 	delete(d.idleConns, address)
-	if found && s.expiry.Stop() {
-		return ctx, s.conn, nil
+	if found && idle.expiry.Stop() {
+		return ctx, idle.conn, nil
 	}
 	transport, err := d.credentials.transport(address)
 	if err != nil {
@@ -59,8 +59,8 @@ func (d *dialer) connect(ctx context.Context, address string) (context.Context, 
 
 // release keeps a connection for reuse if the way its stream ended shows that the agent is responsive. Otherwise it
 // closes the connection.
-func (d *dialer) release(address string, conn *grpc.ClientConn, ended error) {
-	if status.Code(ended) == codeReconnect || errors.Is(ended, errLeaderless) || errors.Is(ended, errMoved) {
+func (d *dialer) release(address string, conn *grpc.ClientConn, streamErr error) {
+	if status.Code(streamErr) == codeReconnect || errors.Is(streamErr, errLeaderless) || errors.Is(streamErr, errRedirected) {
 		d.idleConns[address] = idleConn{conn, time.AfterFunc(idleConnLifetime, func() { conn.Close() })}
 		return
 	}
@@ -68,9 +68,9 @@ func (d *dialer) release(address string, conn *grpc.ClientConn, ended error) {
 }
 
 func (d *dialer) close() {
-	for _, s := range d.idleConns {
-		if s.expiry.Stop() {
-			s.conn.Close()
+	for _, idle := range d.idleConns {
+		if idle.expiry.Stop() {
+			idle.conn.Close()
 		}
 	}
 }

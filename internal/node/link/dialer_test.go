@@ -30,9 +30,9 @@ func TestDialer_ElectionNeedsOneConnection(t *testing.T) {
 	l := &countingListener{Listener: raw}
 	r := newRecorder()
 	s := NewServer(hclog.NewNullLogger(), r.observe, Guard{})
-	background(t, func(ctx context.Context) error { return s.Serve(ctx, l) })
-	cfg := clientOf(l.Addr().String())
-	cfg.leaderless = 20 * time.Millisecond
+	runInBackground(t, func(ctx context.Context) error { return s.Serve(ctx, l) })
+	cfg := clientConfigFor(l.Addr().String())
+	cfg.leaderlessTimeout = 20 * time.Millisecond
 	runNode(t, cfg, "u0")
 	await[DriverHello](t, r, 3) // the node keeps returning to the leaderless agent
 	for range 3 {

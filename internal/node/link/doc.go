@@ -21,7 +21,8 @@ const Protocol = gang.LinkProtocol
 
 // Timing of the link. A host is silent if none of its processes has sent anything for SilentAfter, which allows a
 // heartbeat to be 0.4 s late. Lease is how long a keeper waits for a leader before it enforces its run's limits
-// itself. It is longer than a failover, so that a failover pauses no run.
+// itself. It is longer than a failover, so that a failover pauses no run. A renewal is the message with which an
+// agent shows that it is alive, and extends a keeper's lease.
 const (
 	HeartbeatInterval = 500 * time.Millisecond
 	SilentAfter       = 900 * time.Millisecond
@@ -48,7 +49,7 @@ const (
 // reconnect immediately.
 const codeReconnect = codes.Aborted
 
-// Limits.
+// Limits on the link's messages, connections and streams.
 const (
 	maxMessageBytes = 1 << 20
 	// windowBytes is the fixed HTTP/2 flow control window. With a dynamic window, a node's grpc-go would answer every
@@ -70,13 +71,15 @@ const (
 	// maxKnownGPUs in total, the GPUs of silent hosts are evicted.
 	maxHostGPUs  = 4 * cluster.MaxGPUsPerNode
 	maxKnownGPUs = 1 << 16
-	// maxMissedRenewals is how many consecutive renewals may pass without a message from a driver plugin, which sends
-	// heartbeats, or from a keeper that was asked to respond. The process is then presumed frozen, even if others on
-	// its host are alive. The limit counts renewals rather than time, because after a pause of this agent every
-	// stream would appear to have timed out.
+	// maxMissedRenewals is how many consecutive renewals may pass without an expected message from a process. A
+	// driver plugin is always expected to send heartbeats, and a keeper only after it was asked to respond. The
+	// process is then presumed frozen, even if others on its host are alive.
+	//
+	// The limit counts renewals rather than time, because after a pause of this agent every stream would appear to
+	// have timed out.
 	maxMissedRenewals = 4
-	// renewalsBeforeProbe is the number of renewals after a keeper's last message that request no response. In the
-	// meantime, its driver plugin shows that the host is alive.
+	// renewalsBeforeProbe is how many renewals after a keeper's last message do not ask the keeper to respond. Later
+	// renewals do, and are called probes. Until then, the driver plugin's heartbeats show that the host is alive.
 	renewalsBeforeProbe = 4
 	// A device plugin reports a change immediately, and then resends it, because the agent that received it may exit
 	// a moment later. The first resend happens within resendFirst, and the interval then grows by resendFactor, up to

@@ -12,13 +12,14 @@ import (
 // driverStream is the stream of a host's driver plugin.
 type driverStream struct {
 	lifetime
-	// downloads holds only the latest unsent order.
+	// downloads and checks are queues of orders to send. downloads holds only the latest unsent order. checks also
+	// carries decode jobs.
 	downloads, checks chan *linkpb.NodeOrder
 	hello             atomic.Pointer[linkpb.NodeHello]
 }
 
-// driverUp registers a new stream as the host's latest, and emits its hello.
-func (s *Server) driverUp(ctx context.Context, h *host, hello *linkpb.NodeHello) *driverStream {
+// registerDriver registers a new stream as the host's latest, and emits its hello.
+func (s *Server) registerDriver(ctx context.Context, h *host, hello *linkpb.NodeHello) *driverStream {
 	stream := &driverStream{lifetime: newLifetime(ctx), downloads: make(chan *linkpb.NodeOrder, 1), checks: make(chan *linkpb.NodeOrder, maxChecks+MaxDecoders)}
 	stream.hello.Store(hello)
 	s.eventMu.Lock()
@@ -45,8 +46,8 @@ func (s *Server) observeDriver(h *host, stream *driverStream, event Event) {
 	}
 }
 
-// driverGone emits DriverGone for an ended stream, if it is the host's latest.
-func (s *Server) driverGone(h *host, stream *driverStream) {
+// unregisterDriver emits DriverGone for an ended stream, if it is the host's latest.
+func (s *Server) unregisterDriver(h *host, stream *driverStream) {
 	s.eventMu.Lock()
 	defer s.eventMu.Unlock()
 	s.mu.Lock()

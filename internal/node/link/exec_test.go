@@ -11,6 +11,6 @@ func TestOpenExec_NeedsAKeeper(t *testing.T) {
 	a := startAgent(t, "", asLeader(gang.Fence{Index: 1}))
 	keeper := Keeper{Lane: "lane", Allocation: "alloc"}
 	if _, _, err := a.OpenExec(t.Context(), keeper, "g", 1, 0); !errors.Is(err, ErrKeeperUnreachable) {
-		t.Errorf("without a keeper: %v", err)
+		t.Errorf("OpenExec without a keeper = %v, want ErrKeeperUnreachable", err)
 	}
 }

@@ -19,7 +19,7 @@ import (
 )
 
 // A client that is not admitted must not keep its connection, because each one uses a file descriptor of the agent.
-func TestAConnectionWithoutAStreamIsClosed(t *testing.T) {
+func TestServer_ClosesConnectionWithoutStream(t *testing.T) {
 	r := newRecorder()
 	a := serveAgent(t, newServer(hclog.NewNullLogger(), r.observe, Guard{}, 50*time.Millisecond), r)
 	conn, err := grpc.NewClient("passthrough:///"+a.address, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
@@ -32,7 +32,7 @@ func TestAConnectionWithoutAStreamIsClosed(t *testing.T) {
 	for _, want := range []connectivity.State{connectivity.Ready, connectivity.Idle} {
 		for state := conn.GetState(); state != want; state = conn.GetState() {
 			if !conn.WaitForStateChange(ctx, state) {
-				t.Fatalf("the connection stays %s, and is to be %s", state, want)
+				t.Fatalf("connection state = %s, want %s", state, want)
 			}
 		}
 	}
@@ -40,16 +40,16 @@ func TestAConnectionWithoutAStreamIsClosed(t *testing.T) {
 
 // A stolen token can open no more streams than its node needs.
 func TestServer_LimitsStreamsPerNode(t *testing.T) {
-	all := newTokens(t)
-	a := startAgent(t, "", guardedBy(Guard{Gate: all.gate}))
+	credentials := newTokens(t)
+	a := startAgent(t, "", guardedBy(Guard{Gate: credentials.gate}))
 	a.streams = connlimit.New(2)
 	for n, want := range []codes.Code{codes.OK, codes.OK, codes.ResourceExhausted} {
-		if _, err := open(t, a, all.secrets["noden1"], fmt.Sprint("lane-", n)); status.Code(err) != want {
+		if _, err := openWithToken(t, a, credentials.secrets["noden1"], fmt.Sprint("lane-", n)); status.Code(err) != want {
 			t.Errorf("stream %d: %v", n+1, err)
 		}
 	}
-	if _, err := open(t, a, all.secrets["node"], "lane-9"); err != nil {
-		t.Errorf("another node's: %v", err)
+	if _, err := openWithToken(t, a, credentials.secrets["node"], "lane-9"); err != nil {
+		t.Errorf("a stream with another token was refused: %v", err)
 	}
 }
 
@@ -73,19 +73,19 @@ func TestServer_LimitsGPUsPerHost(t *testing.T) {
 		return err
 	}
 	if err := sendHello(invent(cluster.MaxGPUsPerNode + 1)); status.Code(err) != codes.InvalidArgument {
-		t.Errorf("too many at once: %v", err)
+		t.Errorf("a hello with too many GPUs: %v, want InvalidArgument", err)
 	}
 	var err error
 	for n := 0; err == nil && n < 10; n++ {
 		err = sendHello(invent(cluster.MaxGPUsPerNode))
 	}
 	if status.Code(err) != codes.ResourceExhausted {
-		t.Errorf("others again and again: %v", err)
+		t.Errorf("repeated hellos with new GPUs: %v, want ResourceExhausted", err)
 	}
 	a.Server.mu.Lock()
 	defer a.Server.mu.Unlock()
 	if n := len(a.hosts.byUUID); n > maxHostGPUs {
-		t.Errorf("%d GPUs are remembered", n)
+		t.Errorf("the index holds %d GPUs, want at most maxHostGPUs", n)
 	}
 }
 
@@ -95,7 +95,7 @@ func TestHostIndex_EvictsSilentHostsOverTheLimit(t *testing.T) {
 	for n := range maxKnownGPUs + 10 {
 		s.join([]string{fmt.Sprint("u", n)})
 	}
-	s.silentSince(time.Now().Add(time.Hour))
+	s.markSilent(time.Now().Add(time.Hour))
 	if n := len(s.hosts.byUUID); n != maxKnownGPUs {
 		t.Errorf("%d GPUs are remembered, want %d", n, maxKnownGPUs)
 	}
@@ -106,17 +106,17 @@ func TestHostIndex_EvictsSilentHostsOverTheLimit(t *testing.T) {
 func TestHostIndex_ReportsAnEvictedHostThatReturns(t *testing.T) {
 	s, r := newIdleServer()
 	s.join([]string{"u0", "u1"})
-	s.silentSince(time.Now().Add(time.Minute))
-	s.silentSince(time.Now().Add(2 * evictAfter))
+	s.markSilent(time.Now().Add(time.Minute))
+	s.markSilent(time.Now().Add(2 * evictAfter))
 	if _, known := s.LastContact("u0"); known {
-		t.Fatal("it is not forgotten")
+		t.Fatal("the silent host was not evicted")
 	}
 	s.join([]string{"u0", "u1"})
 	if events := await[HostResponsive](t, r, 1); !slices.Equal(events[0].UUIDs, []string{"u0", "u1"}) {
-		t.Errorf("heard again is %v", events)
+		t.Errorf("HostResponsive events = %v, want [u0 u1]", events)
 	}
 	s.join([]string{"u0", "u1"})
 	if events := await[HostResponsive](t, r, 1); len(events) != 1 {
-		t.Errorf("it is told %d times", len(events))
+		t.Errorf("HostResponsive was emitted %d times, want 1", len(events))
 	}
 }

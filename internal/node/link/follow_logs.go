@@ -13,16 +13,17 @@ const (
 	followFor = 10 * time.Second
 	// refollowAfter is the minimum time between two FollowLog orders.
 	refollowAfter = followFor / 2
-	// logStoredWait is how long readers wait for a keeper whose log was not followed.
+	// logStoredWait is how long a reader waits for a keeper to upload its earlier output, when nobody was following
+	// that log yet.
 	logStoredWait = 2 * time.Second
 )
 
 // logFollowing tracks the FollowLog orders sent on one keeper stream. A new stream, as after a failover, starts over.
 type logFollowing struct {
-	mu      sync.Mutex
-	ordered time.Time
-	// stale is done once the store has the output from before the log was followed, or after logStoredWait. markFresh
-	// cancels it.
+	mu        sync.Mutex
+	orderedAt time.Time
+	// stale is a context that lasts while the stored log may be out of date. It ends when the keeper confirms that it
+	// has uploaded its earlier output, or after logStoredWait. markFresh cancels it.
 	stale     context.Context
 	markFresh context.CancelFunc
 }
@@ -53,7 +54,7 @@ func (s *Server) FollowLogs(ctx context.Context, keepers []Keeper) {
 func (f *logFollowing) follow(stream context.Context, queue chan<- *linkpb.KeeperOrder) <-chan struct{} {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	age := time.Since(f.ordered)
+	age := time.Since(f.orderedAt)
 	if age < refollowAfter {
 		return f.stale.Done()
 	}
@@ -63,7 +64,7 @@ func (f *logFollowing) follow(stream context.Context, queue chan<- *linkpb.Keepe
 	order := &linkpb.FollowLog{ForMillis: uint32(followFor.Milliseconds())}
 	select {
 	case queue <- &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_FollowLog{FollowLog: order}}:
-		f.ordered = time.Now()
+		f.orderedAt = time.Now()
 	default: // the next read tries again
 		f.markFresh()
 	}

@@ -32,7 +32,7 @@ func TestFollowLogs_ReachesOnlyKeepersThatDeferTheirLogs(t *testing.T) {
 	k.sendReport(stepOf(1))
 	<-followed
 	if report := await[KeeperReported](t, a.recorder, 3)[2].Report; report.GetStep() == nil {
-		t.Errorf("the coordinator got %v", report)
+		t.Errorf("the observer received %v, want the step report", report)
 	}
 }
 

@@ -23,9 +23,9 @@ func TestKeeper_ForeignGetsNoTerm(t *testing.T) {
 	k := &keeper{t, stream}
 	k.sendReport(admitOf("theirs", linkpb.LaneState_LANE_STATE_BUSY))
 	if _, err := k.Recv(); status.Code(err) != codes.FailedPrecondition {
-		t.Errorf("the stream ends with %v", err)
+		t.Errorf("the stream ended with %v, want FailedPrecondition", err)
 	}
 	if events, _ := a.all(); len(events) > 0 {
-		t.Errorf("observed %v", events)
+		t.Errorf("events = %v, want none", events)
 	}
 }

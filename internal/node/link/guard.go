@@ -32,7 +32,7 @@ type Guard struct {
 	Foreign func(ctx context.Context, lane gang.LaneID) bool
 	// Namespace, if set, is the only Nomad namespace whose tasks may become lanes.
 	Namespace string
-	// Handle answers handle queries, and checks that the handles belong to the node. It may be nil.
+	// Handle answers the queries of handles (see HandleClient), and checks that the handles belong to the node. It may be nil.
 	Handle HandleFunc
 	// Refused is called for each rejected client. It may be nil.
 	Refused func(client auth.Token, from string, err error)
@@ -45,8 +45,8 @@ type Gate interface {
 	WatchToken(ctx context.Context, token auth.Token) (staying context.Context, release func())
 }
 
-// maxClaims limits concurrent ownership checks, because all nodes reconnect at the same time after a failover.
-const maxClaims = 64
+// maxOwnershipChecks limits concurrent ownership checks, because all nodes reconnect at the same time after a failover.
+const maxOwnershipChecks = 64
 
 // tokenHeader carries a token as "Bearer SECRET".
 const tokenHeader = "authorization"
@@ -153,8 +153,8 @@ func (s *Server) authorizeClaim(ctx context.Context, lane string, uuids []string
 		return nil
 	}
 	select {
-	case s.claims <- struct{}{}:
-		defer func() { <-s.claims }()
+	case s.ownershipChecks <- struct{}{}:
+		defer func() { <-s.ownershipChecks }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}

@@ -65,8 +65,8 @@ func guardedBy(g Guard) func(*Server) {
 	}
 }
 
-// open opens a keeper's stream with a token, and returns its first error.
-func open(t *testing.T, a *agent, secret, lane string, uuids ...string) (linkpb.Link_KeeperClient, error) {
+// openWithToken opens a keeper's stream with a token, and returns the stream and its first error.
+func openWithToken(t *testing.T, a *agent, secret, lane string, uuids ...string) (linkpb.Link_KeeperClient, error) {
 	t.Helper()
 	ctx := testContext(t)
 	if secret != "" {
@@ -86,35 +86,35 @@ func open(t *testing.T, a *agent, secret, lane string, uuids ...string) (linkpb.
 }
 
 // Only clients with a node token can open a stream.
-func TestOnlyNodesOpenStreams(t *testing.T) {
-	all := newTokens(t)
-	a := startAgent(t, "", guardedBy(Guard{Gate: all.gate}))
+func TestGuard_RequiresNodeToken(t *testing.T) {
+	credentials := newTokens(t)
+	a := startAgent(t, "", guardedBy(Guard{Gate: credentials.gate}))
 	for client, want := range map[string]codes.Code{
 		"nobody": codes.Unauthenticated, "tenant": codes.PermissionDenied, "operator": codes.PermissionDenied, "node": codes.OK, "noden1": codes.OK,
 	} {
-		if _, err := open(t, a, all.secrets[client], "lane-"+client); status.Code(err) != want {
+		if _, err := openWithToken(t, a, credentials.secrets[client], "lane-"+client); status.Code(err) != want {
 			t.Errorf("%s: %v, want %s", client, err, want)
 		}
 	}
 	if reports := await[KeeperReported](t, a.recorder, 2); len(reports) != 2 {
-		t.Errorf("%d keepers were heard", len(reports))
+		t.Errorf("%d keepers were accepted, want 2", len(reports))
 	}
 }
 
 // A stream ends when its token is revoked, and a new stream with that token is refused.
 func TestGuard_EndsTheStreamOfARevokedToken(t *testing.T) {
-	all := newTokens(t)
-	a := startAgent(t, "", guardedBy(Guard{Gate: all.gate}))
-	stream, err := open(t, a, all.secrets["node"], "lane")
+	credentials := newTokens(t)
+	a := startAgent(t, "", guardedBy(Guard{Gate: credentials.gate}))
+	stream, err := openWithToken(t, a, credentials.secrets["node"], "lane")
 	if err != nil {
 		t.Fatal(err)
 	}
-	all.gate.Set(all.records[1:])
+	credentials.gate.Set(credentials.records[1:])
 	for err == nil {
 		_, err = stream.Recv()
 	}
 	if status.Code(err) != codes.Unauthenticated {
-		t.Errorf("it ended with %v", err)
+		t.Errorf("the stream ended with %v, want Unauthenticated", err)
 	}
 	await[KeeperGone](t, a.recorder, 1)
 }
@@ -133,22 +133,22 @@ func owners(of map[string]string) func(context.Context, string, gang.LaneID, []s
 
 // One node's token cannot claim another node's lanes or GPUs, and the attempt does not disturb the real keeper's stream.
 func TestGuard_NodeTokenCannotClaimAnotherNode(t *testing.T) {
-	all := newTokens(t)
+	credentials := newTokens(t)
 	var refused atomic.Int32
 	a := startAgent(t, "", guardedBy(Guard{
-		Gate: all.gate, Owns: owners(map[string]string{"u1": "n1", "lane-1": "n1", "u2": "n2", "lane-2": "n2"}),
+		Gate: credentials.gate, Owns: owners(map[string]string{"u1": "n1", "lane-1": "n1", "u2": "n2", "lane-2": "n2"}),
 		Refused: func(auth.Token, string, error) { refused.Add(1) },
 	}))
-	victim, err := open(t, a, all.secrets["node"], "lane-2", "u2")
+	victim, err := openWithToken(t, a, credentials.secrets["node"], "lane-2", "u2")
 	if err != nil {
 		t.Fatal(err)
 	}
-	stolenToken := all.secrets["noden1"]
-	if _, err := open(t, a, stolenToken, "lane-1", "u1"); err != nil {
-		t.Errorf("for its own lane: %v", err)
+	stolenToken := credentials.secrets["noden1"]
+	if _, err := openWithToken(t, a, stolenToken, "lane-1", "u1"); err != nil {
+		t.Errorf("the node's claim to its own lane was refused: %v", err)
 	}
-	for what, claim := range map[string][2]string{"another's lane": {"lane-2", "u1"}, "another's GPU": {"lane-1", "u2"}} {
-		if _, err := open(t, a, stolenToken, claim[0], claim[1]); status.Code(err) != codes.PermissionDenied {
+	for what, claim := range map[string][2]string{"another node's lane": {"lane-2", "u1"}, "another node's GPU": {"lane-1", "u2"}} {
+		if _, err := openWithToken(t, a, stolenToken, claim[0], claim[1]); status.Code(err) != codes.PermissionDenied {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
@@ -164,7 +164,7 @@ func TestGuard_NodeTokenCannotClaimAnotherNode(t *testing.T) {
 		_, err = node.Recv()
 	}
 	if status.Code(err) != codes.PermissionDenied {
-		t.Errorf("a driver plugin for another's GPUs: %v", err)
+		t.Errorf("a driver plugin that claims another node's GPUs: %v, want PermissionDenied", err)
 	}
 	device, err := dial(t, a.address).Device(ctx)
 	if err == nil {
@@ -174,10 +174,10 @@ func TestGuard_NodeTokenCannotClaimAnotherNode(t *testing.T) {
 		_, err = device.Recv()
 	}
 	if status.Code(err) != codes.PermissionDenied {
-		t.Errorf("a device plugin for another's GPU: %v", err)
+		t.Errorf("a device plugin that claims another node's GPU: %v, want PermissionDenied", err)
 	}
 	if refused.Load() != 4 {
-		t.Errorf("%d refusals are told", refused.Load())
+		t.Errorf("Refused was called %d times, want 4", refused.Load())
 	}
 	if !a.Send(keeperNamed("lane-2"), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Close{Close: &linkpb.Close{}}}) {
 		t.Error("the keeper lost its stream")
@@ -197,24 +197,24 @@ func TestGuard_DisconnectIsNotReportedAsARefusal(t *testing.T) {
 			disconnect()
 			return ctx.Err()
 		},
-		Refused: func(_ auth.Token, _ string, err error) { t.Errorf("it was refused: %v", err) },
+		Refused: func(_ auth.Token, _ string, err error) { t.Errorf("the disconnect was reported as a refusal: %v", err) },
 	})
 	if err := s.authorizeClaim(ctx, "lane", nil); !errors.Is(err, context.Canceled) {
-		t.Errorf("its claim ends with %v", err)
+		t.Errorf("authorizeClaim = %v, want context.Canceled", err)
 	}
 }
 
 // The ownership check can be slow. A plugin that disconnects and reconnects during it must not be registered twice.
 func TestGuard_DetectsADisconnectDuringTheOwnershipCheck(t *testing.T) {
-	all := newTokens(t)
+	credentials := newTokens(t)
 	checkStarted, checkEnded := make(chan struct{}, 1), make(chan struct{}, 1)
-	a := startAgent(t, "", guardedBy(Guard{Gate: all.gate, Owns: func(ctx context.Context, _ string, _ gang.LaneID, _ []string) error {
+	a := startAgent(t, "", guardedBy(Guard{Gate: credentials.gate, Owns: func(ctx context.Context, _ string, _ gang.LaneID, _ []string) error {
 		checkStarted <- struct{}{}
 		<-ctx.Done()
 		checkEnded <- struct{}{}
 		return ctx.Err()
 	}}))
-	ctx, err := (Credentials{TokenFile: writeToken(t, all.secrets["noden1"])}).withToken(testContext(t))
+	ctx, err := (Credentials{TokenFile: writeToken(t, credentials.secrets["noden1"])}).withToken(testContext(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -228,7 +228,7 @@ func TestGuard_DetectsADisconnectDuringTheOwnershipCheck(t *testing.T) {
 	select {
 	case <-checkEnded:
 	case <-time.After(testTimeout):
-		t.Error("the agent still asks")
+		t.Error("the ownership check continued after the disconnect")
 	}
 }
 
@@ -245,7 +245,7 @@ func TestServer_TLS(t *testing.T) {
 	own := owners(map[string]string{"u1": "n1", "u2": "n2"})
 	a := serveAgent(t, NewServer(hclog.NewNullLogger(), r.observe, Guard{TLS: cfg, Owns: own}), r)
 	with := func(c Credentials) ClientConfig {
-		out := clientOf(a.address)
+		out := clientConfigFor(a.address)
 		out.Credentials = c
 		return out
 	}
@@ -265,7 +265,7 @@ func TestServer_TLS(t *testing.T) {
 	runNode(t, with(good), "u1")
 	await[DriverHello](t, r, 1)
 	for name, c := range map[string]Credentials{
-		"plain": {}, "without a certificate": {CAFile: ca.File}, "of another CA": {CAFile: tlstest.New(t).File, CertFile: nodeCert, KeyFile: nodeKey},
+		"plain": {}, "without a certificate": {CAFile: ca.File}, "trusting a different CA": {CAFile: tlstest.New(t).File, CertFile: nodeCert, KeyFile: nodeKey},
 	} {
 		stream, err := connect(c).Device(testContext(t))
 		if err == nil {
@@ -283,7 +283,7 @@ func TestServer_TLS(t *testing.T) {
 		_, err = stream.Recv()
 	}
 	if status.Code(err) != codes.PermissionDenied {
-		t.Errorf("the certificate of n1 speaks for n2: %v", err)
+		t.Errorf("claiming n2's GPU with n1's certificate: %v, want PermissionDenied", err)
 	}
 }
 
@@ -305,7 +305,7 @@ func TestServer_RejectsOversizedMessages(t *testing.T) {
 		_ = stream.Send(admit)
 		_, err = stream.Recv()
 		if status.Code(err) != want {
-			t.Errorf("an allocation of %d bytes is answered with %v", size, err)
+			t.Errorf("an allocation ID of %d bytes got the wrong status: %v", size, err)
 		}
 	}
 }

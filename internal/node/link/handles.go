@@ -45,7 +45,7 @@ func (s *Server) Handles(stream grpc.BidiStreamingServer[linkpb.HandleReport, li
 			}
 		}
 	}()
-	return sendLoop(s, writer[linkpb.HandleOrder]{
+	return sendLoop(s, sendLoopConfig[linkpb.HandleOrder]{
 		ctx: life.ctx, orders: orders, send: stream.Send, restart: s.restartSignal(),
 		leader: func(l *linkpb.Leader) *linkpb.HandleOrder {
 			return &linkpb.HandleOrder{Order: &linkpb.HandleOrder_Leader{Leader: l}}
@@ -107,7 +107,7 @@ func (c *HandleClient) Run(ctx context.Context, cfg ClientConfig) error {
 		open: func(ctx context.Context, l linkpb.LinkClient) (grpc.BidiStreamingClient[linkpb.HandleReport, linkpb.HandleOrder], error) {
 			return l.Handles(ctx)
 		},
-		pump: c.pump, leader: (*linkpb.HandleOrder).GetLeader, deliver: c.deliver,
+		sendReports: c.pump, leader: (*linkpb.HandleOrder).GetLeader, deliver: c.deliver,
 	})
 }
 

@@ -18,21 +18,21 @@ import (
 type host struct {
 	uuids []string
 	node  string // Nomad node ID, as reported by the host's keepers
-	// indexed is the number of entries in hosts.byUUID that point to this host. Its other GPUs may since have been
-	// claimed by another host.
-	indexed     int
+	// indexedGPUs is the number of entries in hostIndex.byUUID that point to this host. It is less than len(uuids) if
+	// another host has claimed some of these GPUs.
+	indexedGPUs int
 	lastContact time.Time
 	lastProbe   time.Time // when the host's keepers were last asked for a heartbeat
 	silent      bool
 	// reconnectDelay is how long the host waits before it connects to the next leader.
 	reconnectDelay time.Duration
-	element        *list.Element // the host's element in hosts.byLastContact, or nil
+	element        *list.Element // the host's element in hostIndex.byLastContact, or nil
 	// driver is the latest stream of its driver plugin, or nil once that has ended.
 	driver *driverStream
 }
 
-// hosts indexes the known hosts by GPU UUID and by the time of their last message.
-type hosts struct {
+// hostIndex indexes the known hosts by GPU UUID and by the time of their last message.
+type hostIndex struct {
 	byUUID map[string]*host
 	// known is the set of hosts in byUUID. It is much smaller than byUUID, so it is cheaper to iterate.
 	known map[*host]bool
@@ -40,16 +40,16 @@ type hosts struct {
 	byLastContact *list.List
 	// evictedAny is set once a silent host has been evicted.
 	evictedAny bool
-	joined     int       // number of hosts ever added
-	swept      time.Time // time of the last scan for hosts to evict
+	addedCount int       // number of hosts ever added
+	sweptAt    time.Time // time of the last scan for hosts to evict
 }
 
-func newHosts() hosts {
-	return hosts{byUUID: make(map[string]*host), known: make(map[*host]bool), byLastContact: list.New()}
+func newHostIndex() hostIndex {
+	return hostIndex{byUUID: make(map[string]*host), known: make(map[*host]bool), byLastContact: list.New()}
 }
 
 // find returns the host that has one of the GPUs, or nil.
-func (all hosts) find(uuids []string) *host {
+func (all hostIndex) find(uuids []string) *host {
 	for _, u := range uuids {
 		if h := all.byUUID[u]; h != nil {
 			return h
@@ -59,9 +59,9 @@ func (all hosts) find(uuids []string) *host {
 }
 
 // nextReconnectDelay spreads the hosts evenly over a window that grows with their number.
-func (all *hosts) nextReconnectDelay() time.Duration {
-	turn := all.joined % (len(all.known) + 1)
-	all.joined++
+func (all *hostIndex) nextReconnectDelay() time.Duration {
+	turn := all.addedCount % (len(all.known) + 1)
+	all.addedCount++
 	return time.Duration(turn) * reconnectSpacing % reconnectWindow
 }
 
@@ -106,7 +106,7 @@ func (s *Server) join(uuids []string) *host {
 			if !slices.Contains(h.uuids, u) { // already listed if another host had claimed the GPU in the meantime
 				h.uuids = append(h.uuids, u)
 			}
-			h.indexed++
+			h.indexedGPUs++
 		}
 	}
 	s.mu.Unlock()
@@ -118,7 +118,7 @@ func (s *Server) join(uuids []string) *host {
 // does no lookup unless h is silent, or another host has claimed one of its GPUs.
 func (s *Server) rejoin(h *host, uuids []string) *host {
 	s.mu.Lock()
-	unchanged := !h.silent && h.indexed == len(h.uuids)
+	unchanged := !h.silent && h.indexedGPUs == len(h.uuids)
 	if unchanged {
 		s.recordContact(h)
 	}
@@ -178,12 +178,12 @@ func (s *Server) hostHealth(uuids []string) (late, silent bool) {
 	if h == nil {
 		return false, false
 	}
-	return h.silent || h.lastContact.Before(s.lateBefore(time.Now())), h.silent
+	return h.silent || h.lastContact.Before(s.lateCutoff(time.Now())), h.silent
 }
 
-// lateBefore returns the cutoff for late hosts: a host whose last heartbeat is older is overdue. The cutoff leaves
-// time to probe the host's keepers before it counts as silent.
-func (s *Server) lateBefore(now time.Time) time.Time { return now.Add(-s.silenceLimit(now) * 2 / 3) }
+// lateCutoff returns the time before which a host's last heartbeat counts as late. The cutoff leaves time to probe a
+// late host's keepers before the host counts as silent.
+func (s *Server) lateCutoff(now time.Time) time.Time { return now.Add(-s.silenceLimit(now) * 2 / 3) }
 
 // watchHosts emits HostSilent for silent hosts, and Isolated if the leader has lost contact with all hosts. Hosts get
 // a grace period after this process has paused, and after it has become the leader and ended all streams.
@@ -214,7 +214,7 @@ func (s *Server) watchHosts(ctx context.Context) {
 			continue
 		}
 		s.eventMu.Lock()
-		for _, uuids := range s.silentSince(now.Add(-s.effectiveSilenceLimit(now))) {
+		for _, uuids := range s.markSilent(now.Add(-s.effectiveSilenceLimit(now))) {
 			s.observe(HostSilent{uuids})
 		}
 		s.eventMu.Unlock()
@@ -247,22 +247,22 @@ func later(a, b time.Time) time.Time {
 // evictAfter is how long a silent host is kept in memory.
 const evictAfter = 24 * time.Hour
 
-// silentSince marks the hosts whose last contact was before cutoff as silent, and returns the GPUs of each. It also
+// markSilent marks the hosts whose last contact was before cutoff as silent, and returns the GPUs of each. It also
 // evicts hosts that have been silent for evictAfter.
-func (s *Server) silentSince(cutoff time.Time) [][]string {
+func (s *Server) markSilent(cutoff time.Time) [][]string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var out [][]string
 	for s.hosts.anyBefore(cutoff) {
 		h := s.hosts.byLastContact.Remove(s.hosts.byLastContact.Front()).(*host)
 		h.element = nil
-		if h.indexed > 0 && !h.silent {
+		if h.indexedGPUs > 0 && !h.silent {
 			h.silent = true
 			out = append(out, slices.Clone(h.uuids))
 		}
 	}
-	if cutoff.Sub(s.hosts.swept) >= time.Minute {
-		s.hosts.swept = cutoff
+	if cutoff.Sub(s.hosts.sweptAt) >= time.Minute {
+		s.hosts.sweptAt = cutoff
 		for h := range s.hosts.known {
 			if h.silent && h.lastContact.Before(cutoff.Add(-evictAfter)) {
 				s.hosts.evictHost(h)
@@ -281,7 +281,7 @@ func (s *Server) silentSince(cutoff time.Time) [][]string {
 func (s *Server) probeKeepers(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	cutoff := s.lateBefore(now)
+	cutoff := s.lateCutoff(now)
 	if !s.hosts.anyBefore(cutoff) {
 		return
 	}
@@ -302,25 +302,25 @@ func (s *Server) probeKeepers(now time.Time) {
 }
 
 // anyBefore reports whether a host that is not silent had its last contact before cutoff.
-func (all *hosts) anyBefore(cutoff time.Time) bool {
+func (all *hostIndex) anyBefore(cutoff time.Time) bool {
 	first := all.byLastContact.Front()
 	return first != nil && first.Value.(*host).lastContact.Before(cutoff)
 }
 
 // removeGPU removes a GPU from the index, and drops its host if that was the host's last GPU.
-func (all *hosts) removeGPU(uuid string) {
+func (all *hostIndex) removeGPU(uuid string) {
 	h := all.byUUID[uuid]
 	if h == nil {
 		return
 	}
 	delete(all.byUUID, uuid)
-	h.indexed--
-	if h.indexed == 0 {
+	h.indexedGPUs--
+	if h.indexedGPUs == 0 {
 		delete(all.known, h)
 	}
 }
 
-func (all *hosts) evictHost(h *host) {
+func (all *hostIndex) evictHost(h *host) {
 	all.evictedAny = true
 	for _, u := range h.uuids {
 		if all.byUUID[u] == h {
@@ -330,7 +330,7 @@ func (all *hosts) evictHost(h *host) {
 }
 
 // evictSilent drops up to n GPUs of silent hosts, starting with the hosts that have been silent longest.
-func (all *hosts) evictSilent(n int) {
+func (all *hostIndex) evictSilent(n int) {
 	var silent []string
 	for u, h := range all.byUUID {
 		if h.silent {

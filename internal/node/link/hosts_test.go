@@ -18,7 +18,7 @@ import (
 
 func shortSilenceLimit(s *Server) { s.silentAfter = 90 * time.Millisecond }
 
-func TestSilence(t *testing.T) {
+func TestWatchHosts_AlternatesSilentAndResponsive(t *testing.T) {
 	a := startAgent(t, "", shortSilenceLimit)
 	node, err := dial(t, a.address).Node(testContext(t))
 	if err := errors.Join(err, node.Send(helloOf("u0", "u1"))); err != nil {
@@ -32,13 +32,13 @@ func TestSilence(t *testing.T) {
 		}
 		lastContact, ok := a.LastContact("u1")
 		if !ok || time.Since(lastContact) < a.silentAfter {
-			t.Errorf("it was heard %s ago, %t; want at least %s", time.Since(lastContact), ok, a.silentAfter)
+			t.Errorf("the last contact was %s ago (known: %t), want at least %s", time.Since(lastContact), ok, a.silentAfter)
 		}
 		if err := node.Send(new(linkpb.NodeReport)); err != nil {
 			t.Fatal(err)
 		}
 		if got := await[HostResponsive](t, a.recorder, i+1)[i].UUIDs; !slices.Equal(got, []string{"u0", "u1"}) {
-			t.Fatalf("%v is heard again, want [u0 u1]", got)
+			t.Fatalf("responsive GPUs = %v, want [u0 u1]", got)
 		}
 	}
 	// HostSilent and HostResponsive alternate, however the goroutines are scheduled.
@@ -48,12 +48,12 @@ func TestSilence(t *testing.T) {
 		switch e.(type) {
 		case HostSilent:
 			if silent {
-				t.Fatalf("suspected twice: %v", events)
+				t.Fatalf("HostSilent was emitted twice in a row: %v", events)
 			}
 			silent = true
 		case HostResponsive:
 			if !silent {
-				t.Fatalf("heard again without having been silent: %v", events)
+				t.Fatalf("HostResponsive was emitted without HostSilent: %v", events)
 			}
 			silent = false
 		}
@@ -73,7 +73,7 @@ func TestWatchHosts_GrantsAGracePeriodAfterAnElection(t *testing.T) {
 	before := len(await[HostSilent](t, a.recorder, 0))
 	await[HostSilent](t, a.recorder, before+1)
 	if after := time.Since(started); after < reconnectWithin {
-		t.Errorf("it was suspected after %s", after)
+		t.Errorf("the host was reported silent after %s, before it could reconnect", after)
 	}
 }
 
@@ -83,6 +83,7 @@ func newIdleServer() (*Server, *recorder) {
 	return NewServer(hclog.NewNullLogger(), r.observe, Guard{}), r
 }
 
+// ageHosts moves the last contact of every host into the past.
 func ageHosts(s *Server, by time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -96,14 +97,14 @@ func TestSilentSince_ReportsAHostOnce(t *testing.T) {
 	s, _ := newIdleServer()
 	s.join([]string{"u0"})
 	now := time.Now()
-	if got := s.silentSince(now.Add(-SilentAfter)); len(got) > 0 {
-		t.Errorf("%v is silent at once", got)
+	if got := s.markSilent(now.Add(-SilentAfter)); len(got) > 0 {
+		t.Errorf("%v is silent immediately after joining", got)
 	}
-	if got := s.silentSince(now.Add(time.Millisecond)); len(got) != 1 {
+	if got := s.markSilent(now.Add(time.Millisecond)); len(got) != 1 {
 		t.Errorf("silent hosts: %v, want one", got)
 	}
-	if got := s.silentSince(now.Add(time.Hour)); len(got) > 0 {
-		t.Errorf("%v is told twice", got)
+	if got := s.markSilent(now.Add(time.Hour)); len(got) > 0 {
+		t.Errorf("%v was reported silent twice", got)
 	}
 }
 
@@ -139,7 +140,7 @@ func TestWatchHosts_ReportsIsolationOncePerOutage(t *testing.T) {
 			t.Helper()
 			sendHeartbeats(s, 0, 0, after)
 			if got := len(await[Isolated](t, r, 0)); got != want {
-				t.Errorf("%s: alone %d times, want %d", when, got, want)
+				t.Errorf("%s: %d Isolated events, want %d", when, got, want)
 			}
 		}
 		sendHeartbeats(s, 0, 2, time.Second)
@@ -189,7 +190,7 @@ func TestWatchHosts_HostsWithOnlyKeepersAreNotSilent(t *testing.T) {
 		time.Sleep(5*time.Second + HeartbeatInterval + time.Second)
 		events, _ := r.all()
 		if len(events) != 1 || !slices.Equal(events[0].(HostSilent).UUIDs, []string{fmt.Sprint("u", all-1)}) {
-			t.Errorf("the last host died, and it tells %v", events)
+			t.Errorf("events = %v, want only HostSilent for the last host", events)
 		}
 		end()
 		synctest.Wait()
@@ -206,15 +207,15 @@ func TestHostIndex_AnyProcessKeepsItsHostAlive(t *testing.T) {
 	s.join([]string{"u0", "u1", "u2", "u3", "u4", "u5", "u6", "u7"})
 	ageHosts(s, time.Minute)
 	s.join([]string{"u6", "u7"})
-	silent := s.silentSince(time.Now().Add(-SilentAfter))
+	silent := s.markSilent(time.Now().Add(-SilentAfter))
 	if len(silent) != 1 || !slices.Equal(silent[0], []string{"u9"}) {
 		t.Errorf("%v are silent, want [u9] alone", silent)
 	}
 	if lastContact, ok := s.LastContact("u2"); !ok || time.Since(lastContact) > time.Minute/2 {
-		t.Errorf("the GPU u2 was heard of %s ago, %t", time.Since(lastContact), ok)
+		t.Errorf("the last contact with u2 was %s ago (known: %t), want a recent one", time.Since(lastContact), ok)
 	}
 	if _, ok := s.LastContact("u8"); ok {
-		t.Error("a GPU was heard of that nobody told of")
+		t.Error("LastContact knows a GPU that no host reported")
 	}
 }
 
@@ -226,13 +227,13 @@ func TestHostIndex_HostReclaimsItsGPUs(t *testing.T) {
 	other := s.join([]string{"u9"})
 	s.join([]string{"u9", "u1"})
 	if s.hosts.byUUID["u1"] != other {
-		t.Fatal("u1 was not told of by another host")
+		t.Fatal("the other host did not claim u1")
 	}
 	if s.rejoin(h, own) != h || s.hosts.byUUID["u1"] != h {
-		t.Error("u1 stays with the host that told of it last")
+		t.Error("the first host did not reclaim u1")
 	}
 	if !slices.Equal(h.uuids, own) {
-		t.Errorf("it has %v", h.uuids)
+		t.Errorf("the host's GPUs = %v, want [u0 u1]", h.uuids)
 	}
 }
 
@@ -241,8 +242,8 @@ func TestHostIndex_HostReclaimsItsGPUs(t *testing.T) {
 func TestProbeKeepers_WhileTheDriverIsDown(t *testing.T) {
 	a := startAgent(t, "", func(s *Server) { s.silentAfter = time.Hour })
 	hello := func() *linkpb.Admit { return &linkpb.Admit{Lane: "l", GpuUuids: []string{"u0"}} }
-	background(t, func(ctx context.Context) error {
-		return RunKeeper(ctx, clientOf(a.address), hello, NewQueue(10), make(chan *linkpb.KeeperOrder, 100))
+	runInBackground(t, func(ctx context.Context) error {
+		return RunKeeper(ctx, clientConfigFor(a.address), hello, NewQueue(10), make(chan *linkpb.KeeperOrder, 100))
 	})
 	await[KeeperReported](t, a.recorder, 1)
 	a.join([]string{"u1"}) // another host, which will send nothing
@@ -253,11 +254,11 @@ func TestProbeKeepers_WhileTheDriverIsDown(t *testing.T) {
 			break
 		}
 		if time.Now().After(deadline) {
-			t.Fatal("the keeper says nothing")
+			t.Fatal("the keeper did not respond to the probe")
 		}
 	}
 	if lastContact, _ := a.LastContact("u1"); time.Since(lastContact) < time.Minute {
-		t.Error("a host was heard on which nothing runs")
+		t.Error("a host without processes has a recent contact")
 	}
 }
 
@@ -288,7 +289,7 @@ func TestProbeKeepers_DuringTheGracePeriod(t *testing.T) {
 		end()
 		synctest.Wait()
 		if events, _ := r.all(); len(events) > 0 {
-			t.Errorf("it tells %T%+v", events[0], events[0])
+			t.Errorf("got the event %T%+v, want none", events[0], events[0])
 		}
 	})
 }
@@ -296,13 +297,13 @@ func TestProbeKeepers_DuringTheGracePeriod(t *testing.T) {
 func TestNode_NewestDriverStreamWins(t *testing.T) {
 	s, r := newIdleServer()
 	h := s.join([]string{"u0"})
-	first := s.driverUp(t.Context(), h, helloOf("u0").GetHello())
-	second := s.driverUp(t.Context(), h, helloOf("u0").GetHello())
-	s.driverGone(h, first)
+	first := s.registerDriver(t.Context(), h, helloOf("u0").GetHello())
+	second := s.registerDriver(t.Context(), h, helloOf("u0").GetHello())
+	s.unregisterDriver(h, first)
 	if events, _ := r.all(); len(events) != 2 {
 		t.Errorf("events %v, want two hellos", events)
 	}
-	s.driverGone(h, second)
+	s.unregisterDriver(h, second)
 	if got := await[DriverGone](t, r, 1); !slices.Equal(got[0].UUIDs, []string{"u0"}) {
 		t.Errorf("%v is gone", got)
 	}
@@ -313,19 +314,19 @@ func TestRunNode_ResendsAChangedHello(t *testing.T) {
 	a := startAgent(t, "", nil)
 	changed := make(chan struct{})
 	var notice atomic.Pointer[linkpb.SpotNotice]
-	background(t, func(ctx context.Context) error {
+	runInBackground(t, func(ctx context.Context) error {
 		hello := func() *linkpb.NodeHello {
 			return &linkpb.NodeHello{Protocol: Protocol, GpuUuids: []string{"u0"}, Spot: true, Notice: notice.Load()}
 		}
-		return RunNode(ctx, clientOf(a.address), HeartbeatInterval, Node{Hello: hello, Changed: changed})
+		return RunNode(ctx, clientConfigFor(a.address), HeartbeatInterval, Node{Hello: hello, Changed: changed})
 	})
 	if first := await[DriverHello](t, a.recorder, 1)[0].Hello; !first.Spot || first.Notice != nil {
-		t.Errorf("first it said %v", first)
+		t.Errorf("first hello = %v, want a spot node without a notice", first)
 	}
 	notice.Store(&linkpb.SpotNotice{LeftMillis: 30_000})
 	changed <- struct{}{}
 	if next := await[DriverHello](t, a.recorder, 2)[1].Hello; next.Notice.GetLeftMillis() != 30_000 {
-		t.Errorf("then it said %v", next)
+		t.Errorf("second hello = %v, want the spot notice", next)
 	}
 	if gone := await[DriverGone](t, a.recorder, 0); len(gone) > 0 {
 		t.Errorf("its stream ended: %v", gone)

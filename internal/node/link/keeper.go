@@ -22,9 +22,9 @@ type keeperStream struct {
 	// restart is closed if the agent has become the leader since the stream was opened.
 	restart        <-chan struct{}
 	reconnectDelay time.Duration
-	// relayed counts the renewals through the driver plugin since the keeper's last message. Beyond maxRelayed,
-	// renewals are no longer relayed.
-	relayed atomic.Int32
+	// relayedRenewals counts the renewals through the driver plugin since the keeper's last message. Beyond
+	// maxRelayed, renewals are no longer relayed.
+	relayedRenewals atomic.Int32
 	// admitted is true once the keeper is admitted. Any agent then renews its lease, even a follower.
 	admitted atomic.Bool
 	received atomic.Bool
@@ -77,8 +77,8 @@ func (s *Server) Keeper(stream grpc.BidiStreamingServer[linkpb.KeeperReport, lin
 		// The keeper will try other agents. It is sent no term, which it could mistake for its own leader's.
 		return status.Errorf(codes.FailedPrecondition, "lane %s belongs to another gangd installation", admit.Lane)
 	}
-	working := admit.State > linkpb.LaneState_LANE_STATE_NEW && admit.State != linkpb.LaneState_LANE_STATE_CLOSING // a keeper also closes if it was never admitted
-	if own := s.guard.Namespace; own != "" && admit.NomadNamespace != own && !working {
+	wasAdmitted := admit.State > linkpb.LaneState_LANE_STATE_NEW && admit.State != linkpb.LaneState_LANE_STATE_CLOSING // a keeper also closes if it was never admitted
+	if namespace := s.guard.Namespace; namespace != "" && admit.NomadNamespace != namespace && !wasAdmitted {
 		return status.Errorf(codes.PermissionDenied, "lanes run only in gangd's Nomad namespace, not in %.128q", admit.NomadNamespace)
 	}
 	k := &keeperStream{orders: make(chan *linkpb.KeeperOrder, maxQueuedOrders), probe: make(chan struct{}, 1), uuids: admit.GpuUuids}
@@ -102,12 +102,12 @@ func (s *Server) Keeper(stream grpc.BidiStreamingServer[linkpb.KeeperReport, lin
 	s.keeperStreams[k.id] = k
 	s.mu.Unlock()
 	defer s.removeStream(k.id)
-	go s.keeperReports(k, host, first, stream) // may block, which must not delay the Leader message to the keeper
-	return s.keeperOrders(k, stream)
+	go s.receiveKeeperReports(k, host, first, stream) // may block, which must not delay the Leader message to the keeper
+	return s.sendKeeperOrders(k, stream)
 }
 
-// keeperReports emits a keeper's first report, and then each further report as it arrives.
-func (s *Server) keeperReports(k *keeperStream, h *host, first *linkpb.KeeperReport, stream linkpb.Link_KeeperServer) {
+// receiveKeeperReports emits a keeper's first report, and then each further report as it arrives.
+func (s *Server) receiveKeeperReports(k *keeperStream, h *host, first *linkpb.KeeperReport, stream linkpb.Link_KeeperServer) {
 	admit := first.GetAdmit()
 	from := keeperOf(admit)
 	s.eventMu.Lock()
@@ -115,14 +115,14 @@ func (s *Server) keeperReports(k *keeperStream, h *host, first *linkpb.KeeperRep
 		s.observe(KeeperReported{from, first})
 	}
 	s.eventMu.Unlock()
-	defer s.keeperGone(k, from)
+	defer s.unregisterKeeper(k, from)
 	for {
 		report, err := stream.Recv()
 		if err != nil || k.ctx.Err() != nil { // ignore reports that arrive after the token was revoked
 			return
 		}
 		k.received.Store(true)
-		k.relayed.Store(0)
+		k.relayedRenewals.Store(0)
 		h = s.rejoin(h, admit.GpuUuids)
 		if report.GetLogStored() != nil {
 			k.logs.confirm()
@@ -134,8 +134,9 @@ func (s *Server) keeperReports(k *keeperStream, h *host, first *linkpb.KeeperRep
 	}
 }
 
-// keeperGone ends the stream of a keeper that can send nothing more. It emits KeeperGone if this is the keeper's newest stream.
-func (s *Server) keeperGone(k *keeperStream, from Keeper) {
+// unregisterKeeper ends the stream of a keeper that can send nothing more. It emits KeeperGone if this is the
+// keeper's newest stream.
+func (s *Server) unregisterKeeper(k *keeperStream, from Keeper) {
 	defer k.end(nil)
 	s.eventMu.Lock()
 	defer s.eventMu.Unlock()
@@ -156,12 +157,12 @@ func (s *Server) isNewestStream(from Keeper, k *keeperStream) bool {
 	return s.keepers[from] == k
 }
 
-// keeperOrders writes orders until the stream ends.
-func (s *Server) keeperOrders(k *keeperStream, stream grpc.BidiStreamingServer[linkpb.KeeperReport, linkpb.KeeperOrder]) error {
+// sendKeeperOrders writes orders until the stream ends.
+func (s *Server) sendKeeperOrders(k *keeperStream, stream grpc.BidiStreamingServer[linkpb.KeeperReport, linkpb.KeeperOrder]) error {
 	leader := func(l *linkpb.Leader) *linkpb.KeeperOrder {
 		return &linkpb.KeeperOrder{Fence: l.Fence, StreamId: uint64(k.id), Order: &linkpb.KeeperOrder_Leader{Leader: l}}
 	}
-	return sendLoop(s, writer[linkpb.KeeperOrder]{
+	return sendLoop(s, sendLoopConfig[linkpb.KeeperOrder]{
 		ctx:      k.ctx,
 		received: &k.received,
 		// Track the admission here, so that no lease is sent before it, or after a refusal.
@@ -190,8 +191,8 @@ func (s *Server) keeperOrders(k *keeperStream, stream grpc.BidiStreamingServer[l
 			late, silent := s.hostHealth(k.uuids)
 			lease := &linkpb.Lease{LeaseMillis: uint32(Lease.Milliseconds()), NoAnswer: !wantAnswer && !late, Overloaded: l.Overloaded}
 			order := &linkpb.KeeperOrder{Fence: l.Fence, Order: &linkpb.KeeperOrder_Lease{Lease: lease}}
-			// A silent host may still receive. Its attempt may soon be replaced, so it gets a
-			// follower's lease, which does not permit writes.
+			// A silent host may still receive messages. Its attempt may soon be replaced, so its lease has no fence,
+			// like a lease from a follower. Such a lease does not permit writes.
 			if silent {
 				order.Fence = nil
 			}

@@ -72,7 +72,7 @@ type agent struct {
 	stop    func()
 }
 
-// startAgent serves at address, or at a free port if address is empty.
+// startAgent serves at address, or at a free port if address is empty. If change is not nil, it configures the server first.
 func startAgent(t *testing.T, address string, change func(*Server)) *agent {
 	t.Helper()
 	if address == "" {
@@ -125,8 +125,8 @@ func dial(t *testing.T, address string) linkpb.LinkClient {
 	return linkpb.NewLinkClient(conn)
 }
 
-// background starts a client, and stops it when the test ends.
-func background(t *testing.T, run func(context.Context) error) {
+// runInBackground starts a client, and stops it when the test ends.
+func runInBackground(t *testing.T, run func(context.Context) error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() {
@@ -139,7 +139,7 @@ func background(t *testing.T, run func(context.Context) error) {
 	})
 }
 
-func clientOf(addresses ...string) ClientConfig {
+func clientConfigFor(addresses ...string) ClientConfig {
 	return ClientConfig{Resolver: Static(addresses), Log: hclog.NewNullLogger()}
 }
 

@@ -24,12 +24,13 @@ const (
 	lagSamples = 20
 	// overloadHosts is the cluster size from which the link is a significant part of the load.
 	overloadHosts = 100
-	// overloadHold is how long the delay must stay low before the overload ends. The slowdown itself
-	// lowers the delay, so a short hold would flap.
+	// overloadHold is how long the delay must stay low before the overload ends. The slowdown itself lowers the
+	// delay, so with a shorter time the overload would keep ending and starting again.
 	overloadHold = 2 * time.Minute
 	// heartbeatSlowdown multiplies the heartbeat interval and SilentAfter during an overload.
 	heartbeatSlowdown = 3
-	// renewalSlowdown multiplies renewInterval. The product must stay below deadAfter and the keeper's write window.
+	// renewalSlowdown multiplies renewInterval during an overload. The product must stay below deadAfter, and below
+	// the time for which a keeper may write after a renewal from the leader.
 	renewalSlowdown = 2
 	// catchUpTime is how long the agent must run without a stall before it trusts a host's silence.
 	catchUpTime = 100 * time.Millisecond
@@ -41,12 +42,12 @@ const (
 
 // overloadDetector derives the agent's health from its scheduling delay.
 type overloadDetector struct {
-	lag time.Duration // moving average
+	lag time.Duration // moving average of the scheduling delay
 	// behindSince is zero unless lag exceeds overloadLag.
 	behindSince time.Time
 	// stalledAt is the time of the last single delay above overloadLag.
-	stalledAt time.Time
-	until     time.Time
+	stalledAt       time.Time
+	overloadedUntil time.Time
 }
 
 // Overloaded reports whether this agent has slowed down the link because it cannot keep up.
@@ -69,26 +70,26 @@ func (s *Server) recordLag(now time.Time, lag time.Duration) {
 	case d.behindSince.IsZero():
 		d.behindSince = now
 	case now.Sub(d.behindSince) >= overloadAfter:
-		d.until = now.Add(overloadHold)
+		d.overloadedUntil = now.Add(overloadHold)
 	}
-	was := s.leader.Overloaded
-	is := now.Before(d.until)
-	if is != was {
+	wasOverloaded := s.leader.Overloaded
+	isOverloaded := now.Before(d.overloadedUntil)
+	if isOverloaded != wasOverloaded {
 		s.leader = proto.CloneOf(s.leader) // streams share the old message
-		s.leader.Overloaded = is
+		s.leader.Overloaded = isOverloaded
 	}
 	s.mu.Unlock()
 	switch {
-	case is && !was:
+	case isOverloaded && !wasOverloaded:
 		s.log.Warn("the agent is overloaded; slowing down node heartbeats", "silent_after", heartbeatSlowdown*s.silentAfter)
-	case was && !is:
+	case wasOverloaded && !isOverloaded:
 		s.log.Info("the agent is no longer overloaded")
 	}
 }
 
 // silenceLimit returns how long a host may send nothing before it counts as silent. The caller holds s.mu.
 func (s *Server) silenceLimit(now time.Time) time.Duration {
-	if now.Before(s.overload.until.Add(recoveryTime)) {
+	if now.Before(s.overload.overloadedUntil.Add(recoveryTime)) {
 		return heartbeatSlowdown * s.silentAfter
 	}
 	return s.silentAfter

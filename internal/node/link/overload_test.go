@@ -22,7 +22,8 @@ func joinHosts(s *Server, n int) {
 	}
 }
 
-func overload(s *Server) {
+// makeOverloaded adds hosts and scheduling delays until the server considers itself overloaded.
+func makeOverloaded(s *Server) {
 	joinHosts(s, overloadHosts)
 	for range 10 {
 		s.recordLag(time.Now().Add(-overloadAfter), time.Second)
@@ -60,7 +61,7 @@ func TestOverload_Detection(t *testing.T) {
 func TestOverload_OnlyDeadHostsBecomeSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, r := newIdleServer()
-		overload(s)
+		makeOverloaded(s)
 		go s.watchHosts(t.Context())
 		heartbeat := func(hosts int, interval, total time.Duration, wantSilent int) {
 			t.Helper()
@@ -84,16 +85,16 @@ func TestOverload_OnlyDeadHostsBecomeSilent(t *testing.T) {
 
 func TestOverload_ProbesOnlyHostsWithoutADriver(t *testing.T) {
 	s, _ := newIdleServer()
-	overload(s)
+	makeOverloaded(s)
 	for uuid := range s.hosts.byUUID {
 		s.keepers[Keeper{Allocation: uuid}] = &keeperStream{uuids: []string{uuid}, probe: make(chan struct{}, 1)}
 	}
-	s.driverUp(t.Context(), s.join([]string{"u0"}), helloOf("u0").GetHello())
+	s.registerDriver(t.Context(), s.join([]string{"u0"}), helloOf("u0").GetHello())
 	ageHosts(s, 2*time.Second)
 	s.probeKeepers(time.Now())
 	for id, k := range s.keepers {
 		if probed := len(k.probe) > 0; probed != (id.Allocation != "u0") {
-			t.Errorf("host %s: asked is %t", id.Allocation, probed)
+			t.Errorf("host %s: probed = %t, want probes only for hosts without a driver plugin", id.Allocation, probed)
 		}
 	}
 }
@@ -117,14 +118,14 @@ func TestOverload_SlowsRenewals(t *testing.T) {
 	const want = 2400 * time.Millisecond
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := newIdleServer()
-		overload(s)
+		makeOverloaded(s)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		k := &keeperStream{lifetime: newLifetime(ctx)}
 		k.admitted.Store(true)
 		last := time.Now()
 		longest := time.Duration(0)
-		err := s.keeperOrders(k, fakeKeeperStream{onLease: func(l *linkpb.Lease) {
+		err := s.sendKeeperOrders(k, fakeKeeperStream{onLease: func(l *linkpb.Lease) {
 			longest = max(longest, time.Since(last))
 			last = time.Now()
 			k.received.Store(true)
@@ -141,14 +142,14 @@ func TestOverload_SlowsRenewals(t *testing.T) {
 func TestOverload_KeeperKeepsItsHostAliveIfTheDriverFreezes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, r := newIdleServer()
-		overload(s)
+		makeOverloaded(s)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		k := &keeperStream{lifetime: newLifetime(ctx), uuids: []string{"u0"}}
 		k.admitted.Store(true)
 		ageHosts(s, 2*time.Second)
 		time.AfterFunc(renewInterval, func() { s.watchHosts(ctx) })
-		err := s.keeperOrders(k, fakeKeeperStream{onLease: func(l *linkpb.Lease) {
+		err := s.sendKeeperOrders(k, fakeKeeperStream{onLease: func(l *linkpb.Lease) {
 			if !l.NoAnswer {
 				k.received.Store(true)
 				s.join(k.uuids)
@@ -164,7 +165,7 @@ func TestOverload_SuccessorOfAKilledLeaderGetsTheLongTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := searchAmong("a", "b")
 		s.timeouts.overloadedAt = time.Now()
-		s.ended("a", streamResult{err: errDead, wasLeader: true})
+		s.recordResult("a", streamResult{err: errDead, wasLeader: true})
 		for try := range 2 {
 			if _, waited := streamToLeader(t, s, "b", 0, time.Second); waited != 6750*time.Millisecond {
 				t.Errorf("try %d timed out after %s", try, waited)
@@ -195,7 +196,7 @@ func runClient(t *testing.T, s *Server, client func(context.Context, ClientConfi
 	listener := bufconn.Listen(1 << 16)
 	dials := make(chan time.Time, 10)
 	go s.Serve(t.Context(), listener)
-	cfg := clientOf("a", "b", "c")
+	cfg := clientConfigFor("a", "b", "c")
 	cfg.dialOptions = []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 		dials <- time.Now()
 		conn, err := listener.DialContext(ctx)
@@ -255,7 +256,7 @@ func TestOverload_ClientsSendLessAndWaitLonger(t *testing.T) {
 			s, _ := newIdleServer()
 			s.SetLeader(true, "", gang.Sealed{})
 			if c.overloaded {
-				time.AfterFunc(time.Second, func() { overload(s) })
+				time.AfterFunc(time.Second, func() { makeOverloaded(s) })
 			}
 			sent, waits := runClient(t, s, c.client)
 			if sent < c.sent-1 || sent > c.sent+1 || waits != [2]time.Duration{c.wait, deadAfter} {

@@ -51,7 +51,7 @@ func (q *Queue) Put(r *linkpb.KeeperReport) {
 			return old.GetClocks() != nil && old.GetClocks().GpuUuid == clocks.GpuUuid
 		})
 	}
-	if len(q.reports) >= q.limit && !q.dropOldest() {
+	if len(q.reports) >= q.limit && !q.dropOldestProgress() {
 		q.dropped++
 		q.mu.Unlock()
 		return
@@ -95,7 +95,7 @@ func isDroppable(r *linkpb.KeeperReport) bool {
 	return r.GetStep() != nil || r.GetStage() != nil || r.GetMissed() != nil || r.GetCheckpointProgress() != nil || r.GetActivity() != nil
 }
 
-func (q *Queue) dropOldest() bool {
+func (q *Queue) dropOldestProgress() bool {
 	for i, r := range q.reports {
 		if isDroppable(r) {
 			q.reports = append(q.reports[:i], q.reports[i+1:]...)
@@ -128,9 +128,8 @@ func (q *Queue) take(ctx context.Context) ([]*linkpb.KeeperReport, error) {
 	}
 }
 
-// restart prepares for a new stream. It discards stale progress reports, and returns the reports to replay before the
-// queued ones.
-func (q *Queue) restart() []*linkpb.KeeperReport {
+// prepareNewStream discards stale progress reports, and returns the reports to replay before the queued ones.
+func (q *Queue) prepareNewStream() []*linkpb.KeeperReport {
 	q.mu.Lock()
 	progress := 0
 	slices.Reverse(q.reports)

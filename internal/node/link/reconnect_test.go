@@ -17,8 +17,8 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// reconnections makes a leader exit, and returns how long each driver plugin and keeper takes to reach its successor.
-func reconnections(t *testing.T, hosts int) (drivers, keepers map[string]time.Duration) {
+// measureReconnections makes a leader exit, and returns how long each driver plugin and keeper takes to reach its successor.
+func measureReconnections(t *testing.T, hosts int) (drivers, keepers map[string]time.Duration) {
 	drivers = make(map[string]time.Duration)
 	keepers = make(map[string]time.Duration)
 	first, _ := newIdleServer()
@@ -41,7 +41,7 @@ func reconnections(t *testing.T, hosts int) (drivers, keepers map[string]time.Du
 	second.SetLeader(false, "first", gang.Sealed{})
 	go first.Serve(alive, listeners["first"])
 	go second.Serve(t.Context(), listeners["second"])
-	cfg := clientOf("first", "second")
+	cfg := clientConfigFor("first", "second")
 	cfg.dialOptions = []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 		return listeners[address].DialContext(ctx)
 	})}
@@ -66,7 +66,7 @@ func reconnections(t *testing.T, hosts int) (drivers, keepers map[string]time.Du
 func TestReconnect_StaggersHostsTogetherWithTheirKeepers(t *testing.T) {
 	for _, hosts := range []int{4, 100} {
 		inVirtualTime(t, func(t *testing.T) {
-			drivers, keepers := reconnections(t, hosts)
+			drivers, keepers := measureReconnections(t, hosts)
 			if len(drivers) != hosts || len(keepers) != hosts {
 				t.Fatalf("%d plugins and %d keepers of %d reconnected", len(drivers), len(keepers), hosts)
 			}
@@ -97,6 +97,6 @@ func TestReconnect_DelaysStayWithinTheWindow(t *testing.T) {
 		perSecond[delay.Truncate(time.Second)]++
 	}
 	if perSecond[0] > 2500 {
-		t.Errorf("hosts by the second of their turn: %v", perSecond)
+		t.Errorf("hosts per second of reconnect delay = %v, want at most 2500 in the first second", perSecond)
 	}
 }

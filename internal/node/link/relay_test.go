@@ -86,7 +86,7 @@ func (c faultyConn) Read(b []byte) (int, error) {
 }
 
 func (n *relayNode) client(f *faults) ClientConfig {
-	cfg := clientOf("leader")
+	cfg := clientConfigFor("leader")
 	cfg.dialOptions = []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 		conn, err := n.listener.DialContext(ctx)
 		return faultyConn{conn, n.t.Context(), f, &n.messages}, err
@@ -223,13 +223,14 @@ func TestRelay_KeepersOutliveTheDriverPlugin(t *testing.T) {
 	}
 }
 
-// The leader may replace an attempt one write window after each of these faults is known.
+// The leader may replace an attempt one writeWindow after it knows of a fault. From then on, the keeper must
+// therefore get no lease that permits writes.
 func TestRelay_KeepsKeepersFenced(t *testing.T) {
 	for name, c := range map[string]struct {
 		fault       func(n *relayNode, driver, keeper *faults)
 		knownWithin time.Duration
 	}{
-		"the leader cannot hear the host": {func(_ *relayNode, driver, keeper *faults) {
+		"the leader receives nothing from the host": {func(_ *relayNode, driver, keeper *faults) {
 			driver.dropOutbound.Store(true)
 			keeper.dropOutbound.Store(true)
 		}, time.Second},
@@ -237,7 +238,7 @@ func TestRelay_KeepsKeepersFenced(t *testing.T) {
 		"the lane is refused": {func(n *relayNode, _, _ *faults) {
 			n.Send(keeperNamed("lane"), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_NotAdmitted{NotAdmitted: new(linkpb.Refused)}})
 		}, 0},
-		"the leader has ended the stream of a keeper that cannot hear it": {func(n *relayNode, _, keeper *faults) {
+		"the leader has ended the stream of a keeper that is cut off": {func(n *relayNode, _, keeper *faults) {
 			keeper.dropOutbound.Store(true)
 			n.mu.Lock()
 			defer n.mu.Unlock()
@@ -260,13 +261,13 @@ func TestRelay_KeepsKeepersFenced(t *testing.T) {
 	}
 }
 
-func TestRelay_HidesNoBrokenKeeper(t *testing.T) {
+func TestRelay_BrokenKeeperIsStillDetected(t *testing.T) {
 	for name, c := range map[string]struct {
 		fault  func(*faults)
 		within time.Duration
 	}{
-		"frozen":                    {func(f *faults) { f.frozen.Store(true) }, 10 * time.Second},
-		"its own connection is cut": {func(f *faults) { f.dropOutbound.Store(true) }, 40 * time.Second},
+		"frozen":                             {func(f *faults) { f.frozen.Store(true) }, 10 * time.Second},
+		"the keeper's own connection is cut": {func(f *faults) { f.dropOutbound.Store(true) }, 40 * time.Second},
 	} {
 		inVirtualTime(t, func(t *testing.T) {
 			n := newRelayNode(t)
@@ -335,7 +336,7 @@ func TestRelay_StalledAgentStillProbesKeepersWithoutADriver(t *testing.T) {
 	})
 }
 
-func TestRelay_NamesNoKeeperWhileAnswersAreLost(t *testing.T) {
+func TestRelay_RequestListsNoKeepersUntilAnswered(t *testing.T) {
 	relay := NewRelay()
 	relay.waiting[nil] = 7
 	first, second := relay.request(), relay.request()

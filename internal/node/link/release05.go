@@ -15,7 +15,7 @@ const (
 	release05Capabilities = "overrides training prefetch file_checkpoints pins pipelines autonomy checkpoint_trees run_as images " +
 		"jobspec jobspec_runtime mounts project gpus_not_free exec forward shapes prompt_yield save_numbers containers " +
 		"literal spawns_workers torchrun_env"
-	// release05Reset stands for Admit.resets.
+	// release05Reset is the capability by which release 0.5 expresses Admit.resets.
 	release05Reset = "reset"
 )
 
@@ -30,7 +30,7 @@ func announceToRelease05(admit *linkpb.Admit) {
 // helloToRelease05 tells an agent of 0.5 that the driver plugin answers its checks.
 func helloToRelease05(hello *linkpb.NodeHello) { hello.Checks = true }
 
-// readRelease05 completes the request of a keeper of 0.5.
+// readRelease05 converts the capabilities in the request of a 0.5 keeper to the current fields.
 func readRelease05(admit *linkpb.Admit) {
 	if slices.Contains(admit.Capabilities, release05Reset) {
 		admit.Resets = true

@@ -11,13 +11,13 @@ import (
 
 // The expected values are what the keeper and the agent of release 0.5 read. TestRelease in e2e runs the real ones.
 
-func TestRelease05_KeeperAndAgentGetWhatTheyNeed(t *testing.T) {
+func TestRelease05_CompatibilityFieldsAreSet(t *testing.T) {
 	a := startAgent(t, "", asLeader(gang.Fence{Index: 1}))
 	keeper := Keeper{Lane: "lane", Allocation: "alloc"}
 	hello := func() *linkpb.Admit { return &linkpb.Admit{Lane: "lane", Allocation: "alloc", Resets: true} }
 	orders := make(chan *linkpb.KeeperOrder, 100)
-	background(t, func(ctx context.Context) error {
-		return RunKeeper(ctx, clientOf(a.address), hello, NewQueue(10), orders)
+	runInBackground(t, func(ctx context.Context) error {
+		return RunKeeper(ctx, clientConfigFor(a.address), hello, NewQueue(10), orders)
 	})
 	announced := await[KeeperReported](t, a.recorder, 1)[0].Report.GetAdmit().GetCapabilities()
 	if len(announced) != 25 || !slices.Contains(announced, "autonomy") || !slices.Contains(announced, "reset") {

@@ -25,15 +25,15 @@ func (f fakeKeeperStream) Send(o *linkpb.KeeperOrder) error {
 	return nil
 }
 
-func TestRenewals_ForAMinute(t *testing.T) {
+func TestRenewals_KeepIntervalAndLimitProbes(t *testing.T) {
 	for name, c := range map[string]struct {
 		answers   func(*linkpb.Lease) bool
 		maxProbes int
 		want      error
 	}{
-		"released keeper": {func(*linkpb.Lease) bool { return true }, 0, nil},
-		"current keeper":  {func(l *linkpb.Lease) bool { return !l.NoAnswer }, 10, nil},
-		"frozen keeper":   {func(*linkpb.Lease) bool { return false }, 4, errFrozen},
+		"keeper of an earlier release": {func(*linkpb.Lease) bool { return true }, 0, nil},
+		"current keeper":               {func(l *linkpb.Lease) bool { return !l.NoAnswer }, 10, nil},
+		"frozen keeper":                {func(*linkpb.Lease) bool { return false }, 4, errFrozen},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s, _ := newIdleServer()
@@ -43,7 +43,7 @@ func TestRenewals_ForAMinute(t *testing.T) {
 			k.admitted.Store(true)
 			last := time.Now()
 			probes := 0
-			err := s.keeperOrders(k, fakeKeeperStream{onLease: func(l *linkpb.Lease) {
+			err := s.sendKeeperOrders(k, fakeKeeperStream{onLease: func(l *linkpb.Lease) {
 				if gap := time.Since(last); gap > 1200*time.Millisecond || l.LeaseMillis != 15000 { // as in all releases
 					t.Errorf("%s: got %v after %s", name, l, gap)
 				}
@@ -76,7 +76,7 @@ func TestUntilSlot_EndsOnTheGridAndNeverLate(t *testing.T) {
 		for range 100 {
 			time.Sleep(777 * time.Microsecond)
 			wait := untilSlot(HeartbeatInterval)
-			if end := time.Now().Add(wait); wait > HeartbeatInterval || wait <= HeartbeatInterval-slot || !end.Equal(end.Truncate(slot)) {
+			if end := time.Now().Add(wait); wait > HeartbeatInterval || wait <= HeartbeatInterval-sendSlot || !end.Equal(end.Truncate(sendSlot)) {
 				t.Fatalf("a wait of %s ends at %s", wait, end)
 			}
 		}
@@ -101,7 +101,7 @@ func TestRenewals_SilentHostGetsNoFence(t *testing.T) {
 		}
 	}
 	awaitFence(7)
-	a.silentSince(time.Now())
+	a.markSilent(time.Now())
 	if awaitFence(0).NoAnswer {
 		t.Error("the keeper of a silent host is not asked to answer")
 	}

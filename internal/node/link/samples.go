@@ -15,7 +15,7 @@ type Sampled struct {
 
 func (Sampled) event() {}
 
-func (s *Server) sampled(uuids []string, m *linkpb.GpuSamples) {
+func (s *Server) observeSamples(uuids []string, m *linkpb.GpuSamples) {
 	if m == nil {
 		return
 	}

@@ -41,7 +41,7 @@ type streamResult struct {
 	reconnectDelay time.Duration
 }
 
-// disconnect records when the last stream to an agent ended.
+// disconnect records when the last stream to an agent ended, and until when redirects to that agent are ignored.
 type disconnect struct{ at, distrustedUntil time.Time }
 
 // search chooses the agent to connect to. It follows a redirect to the leader, or else picks the least recently tried
@@ -54,9 +54,9 @@ type search struct {
 	redirect string
 	// notBefore is the earliest time at which this host may connect after a leader has exited.
 	notBefore   time.Time
-	known       []string
-	lookedUp    time.Time
-	disconnects map[string]disconnect // by address; cleared after a stable stream to a leader
+	addresses   []string
+	lookedUpAt  time.Time
+	disconnects map[string]disconnect // keyed by agent address; cleared after a stable stream to a leader
 	// leaderlessWaits yields how long to stay with an agent that knows no leader. delays yields the waits before reconnecting.
 	leaderlessWaits, delays backoff.BackOff
 }
@@ -67,7 +67,7 @@ func newSearch(cfg ClientConfig, stream string) *search {
 		problems:        problemLog{log: cfg.Log.With("stream", stream), warnAfter: 5 * cfg.deadAfter},
 		timeouts:        timeouts{base: cfg.deadAfter, recent: make(map[string]expiries)},
 		disconnects:     make(map[string]disconnect),
-		leaderlessWaits: retry.Jittered(cmp.Or(cfg.leaderless, leaderlessFirst), leaderlessMax),
+		leaderlessWaits: retry.Jittered(cmp.Or(cfg.leaderlessTimeout, leaderlessFirst), leaderlessMax),
 		delays:          retry.Jittered(backoffMin, backoffMax),
 	}
 }
@@ -81,41 +81,42 @@ func (s *search) next(ctx context.Context) (string, error) {
 		s.redirect = ""
 		return address, retry.Sleep(ctx, time.Until(s.disconnects[address].at.Add(rand.N(backoffMin))))
 	}
-	for s.lookUp(ctx); len(s.known) == 0; s.lookUp(ctx) {
+	for s.lookUp(ctx); len(s.addresses) == 0; s.lookUp(ctx) {
 		if err := retry.Sleep(ctx, lookupEvery); err != nil {
 			return "", err
 		}
 	}
-	address := slices.MinFunc(s.known, func(a, b string) int { return s.disconnects[a].at.Compare(s.disconnects[b].at) })
+	address := slices.MinFunc(s.addresses, func(a, b string) int { return s.disconnects[a].at.Compare(s.disconnects[b].at) })
 	return address, retry.Sleep(ctx, time.Until(s.disconnects[address].at.Add(s.delays.NextBackOff())))
 }
 
 // lookUp refreshes the addresses. If it finds none, it keeps the old ones, because agents keep running when Consul is down.
 func (s *search) lookUp(ctx context.Context) {
-	if time.Since(s.lookedUp) < lookupEvery {
+	if time.Since(s.lookedUpAt) < lookupEvery {
 		return
 	}
 	found, err := s.resolver.Addresses(ctx)
-	s.lookedUp = time.Now()
+	s.lookedUpAt = time.Now()
 	if err != nil {
 		s.problems.warnOnce("no gangd link address found", err)
 	}
 	if len(found) > 0 {
-		s.known = slices.Clone(found)
-		rand.Shuffle(len(found), func(i, j int) { s.known[i], s.known[j] = s.known[j], s.known[i] })
+		s.addresses = slices.Clone(found)
+		rand.Shuffle(len(found), func(i, j int) { s.addresses[i], s.addresses[j] = s.addresses[j], s.addresses[i] })
 	}
 }
 
-// distrust returns how much longer redirects to an address are ignored. A result of 0 or less means that they are followed.
-func (s *search) distrust(address string) time.Duration {
+// remainingDistrust returns how much longer redirects to an address are ignored. A result of 0 or less means that
+// they are followed.
+func (s *search) remainingDistrust(address string) time.Duration {
 	return time.Until(s.disconnects[address].distrustedUntil)
 }
 
-// ended records the outcome of a stream.
-func (s *search) ended(address string, result streamResult) {
+// recordResult records the outcome of a stream.
+func (s *search) recordResult(address string, result streamResult) {
 	s.problems.streamEnded(address, result.err)
 	if errors.Is(result.err, errTimeout) {
-		s.timeouts.expired(address)
+		s.timeouts.recordExpiry(address)
 	}
 	if result.wasLeader && result.lasted > backoffMax { // a shorter stream may be one of many that an agent keeps ending
 		clear(s.disconnects)
@@ -123,7 +124,7 @@ func (s *search) ended(address string, result streamResult) {
 	}
 	// Stagger the reconnect only if the leader may have exited. Timeouts expire at different times anyway, and an
 	// agent that ends a stream with a status is still running.
-	if status.Code(result.err) == codes.Unavailable || errors.Is(result.err, errMoved) {
+	if status.Code(result.err) == codes.Unavailable || errors.Is(result.err, errRedirected) {
 		s.notBefore = time.Now().Add(result.reconnectDelay)
 	}
 	last := disconnect{at: time.Now()}

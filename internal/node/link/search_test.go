@@ -36,7 +36,7 @@ func runSearch(t *testing.T, s *search, agents map[string]scriptedAgent, limit t
 		if announced.GetSelf() && end == nil {
 			return visited
 		}
-		s.ended(address, scriptedStream(t, s, address, announced, end))
+		s.recordResult(address, scriptedStream(t, s, address, announced, end))
 	}
 	return visited
 }
@@ -47,7 +47,7 @@ func scriptedStream(t *testing.T, s *search, address string, announced *linkpb.L
 	defer w.stop()
 	for end == nil {
 		if announced != nil && w.onMessage(announced) {
-			return streamResult{err: errMoved, redirect: announced.Address}
+			return streamResult{err: errRedirected, redirect: announced.Address}
 		}
 		select {
 		case <-ctx.Done():
@@ -73,11 +73,11 @@ func redirectsTo(leader string) scriptedAgent { return scripted(&linkpb.Leader{A
 
 func TestSearch_NoAgentKeepsANodeFromTheLeader(t *testing.T) {
 	for name, bad := range map[string][2]scriptedAgent{
-		"leaderless":              {leaderless, leaderless},
-		"names a frozen agent":    {frozen, redirectsTo("a")},
-		"names a leaderless one":  {leaderless, redirectsTo("a")},
-		"name each other":         {redirectsTo("b"), redirectsTo("a")},
-		"leads, but ends streams": {scripted(&linkpb.Leader{Self: true}, status.Error(codes.FailedPrecondition, "no")), stopped},
+		"leaderless":                     {leaderless, leaderless},
+		"redirect to a frozen agent":     {frozen, redirectsTo("a")},
+		"redirect to a leaderless agent": {leaderless, redirectsTo("a")},
+		"redirect loop":                  {redirectsTo("b"), redirectsTo("a")},
+		"leads, but ends streams":        {scripted(&linkpb.Leader{Self: true}, status.Error(codes.FailedPrecondition, "no")), stopped},
 	} {
 		for range 50 { // the order is random
 			synctest.Test(t, func(t *testing.T) {
@@ -96,7 +96,7 @@ func TestSearch_TriesOthersBeforeTheAgentThatFailed(t *testing.T) {
 		for range 50 {
 			synctest.Test(t, func(t *testing.T) {
 				s := searchAmong("old", "new")
-				s.ended("old", streamResult{err: why, wasLeader: true, lasted: time.Hour})
+				s.recordResult("old", streamResult{err: why, wasLeader: true, lasted: time.Hour})
 				if visited := runSearch(t, s, map[string]scriptedAgent{"old": leaderless, "new": leading}, time.Minute); len(visited) != 1 {
 					t.Fatalf("after %v: visited %v", why, visited)
 				}
@@ -135,7 +135,7 @@ func TestQueue_LongOutage(t *testing.T) {
 		q.Put(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Clocks{Clocks: &linkpb.Clocks{GpuUuid: []string{"u0", "u1"}[i%2]}}})
 	}
 	q.Put(readyOf("b"))
-	q.restart()
+	q.prepareNewStream()
 	sent, err := q.take(t.Context())
 	if err != nil || len(sent) != maxBacklog+4 {
 		t.Fatalf("%d reports are sent, want %d steps, two clocks and two others: %v", len(sent), maxBacklog, err)

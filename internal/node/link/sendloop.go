@@ -14,8 +14,8 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// writer configures sendLoop for the agent's side of one stream.
-type writer[O any] struct {
+// sendLoopConfig configures sendLoop for the agent's side of one stream.
+type sendLoopConfig[O any] struct {
 	// ctx ends when the stream ends, its token becomes invalid, or its handler cancels it.
 	ctx  context.Context
 	send func(*O) error
@@ -29,7 +29,7 @@ type writer[O any] struct {
 	// message is sent.
 	renew func(l *linkpb.Leader, wantAnswer bool) *O
 	probe <-chan struct{}
-	// renewalsBeforeProbe is the number of renewals after a client's message that request no response.
+	// renewalsBeforeProbe is how many renewals after a client's message do not ask the client to respond.
 	renewalsBeforeProbe int
 	// received is set whenever a message arrives. It is nil for a device plugin, which sends nothing after its report.
 	received *atomic.Bool
@@ -42,7 +42,7 @@ type writer[O any] struct {
 // renewalTimer schedules an agent's unsolicited renewals. The zero value is ready for start.
 type renewalTimer struct {
 	timer     atomic.Pointer[time.Timer]
-	postponed atomic.Bool // since the timer last fired
+	postponed atomic.Bool // set if postpone was called since the timer last fired
 }
 
 func (r *renewalTimer) start(after time.Duration) *time.Timer {
@@ -82,55 +82,55 @@ func (s *sharedSender[O]) close() {
 
 // sendLoop sends the leader at the start and on each change, the queued orders, and a renewal
 // every renewInterval unless that is postponed.
-func sendLoop[O any](s *Server, w writer[O]) error {
+func sendLoop[O any](s *Server, cfg sendLoopConfig[O]) error {
 	leader, changed := s.currentLeader()
 	first := proto.CloneOf(leader)
-	first.ReconnectDelayMillis = uint32(w.reconnectDelay.Milliseconds())
-	err := w.send(w.leader(first))
-	if w.renew == nil {
-		w.renew = func(l *linkpb.Leader, _ bool) *O { return w.leader(l) }
+	first.ReconnectDelayMillis = uint32(cfg.reconnectDelay.Milliseconds())
+	err := cfg.send(cfg.leader(first))
+	if cfg.renew == nil {
+		cfg.renew = func(l *linkpb.Leader, _ bool) *O { return cfg.leader(l) }
 	}
-	if w.timer == nil {
-		w.timer = new(renewalTimer)
+	if cfg.timer == nil {
+		cfg.timer = new(renewalTimer)
 	}
 	// A random phase spreads out streams that connected together.
-	renewal := w.timer.start(rand.N(s.renewEvery))
+	renewal := cfg.timer.start(rand.N(s.renewEvery))
 	defer renewal.Stop()
 	for missed := 0; err == nil; {
 		select {
 		case <-renewal.C:
-			if w.received == nil || w.received.Swap(false) {
+			if cfg.received == nil || cfg.received.Swap(false) {
 				missed = 0
 			} else {
 				missed++
-				if missed-w.renewalsBeforeProbe >= s.maxMissed {
+				if missed-cfg.renewalsBeforeProbe >= s.maxMissed {
 					return errFrozen
 				}
 			}
-			if w.timer.postponed.Swap(false) {
-				missed = w.renewalsBeforeProbe // the requests have stopped, so the client may be frozen
+			if cfg.timer.postponed.Swap(false) {
+				missed = cfg.renewalsBeforeProbe // the requests have stopped, so the client may be frozen
 			}
 			leader, _ = s.currentLeader()
 			renewal.Reset(untilSlot(s.renewalPeriod(leader)))
-			err = w.send(w.renew(leader, missed >= w.renewalsBeforeProbe))
-		case next := <-w.orders:
-			err = w.send(next)
-		case next := <-w.requests:
-			err = w.send(next)
-		case <-w.restart:
+			err = cfg.send(cfg.renew(leader, missed >= cfg.renewalsBeforeProbe))
+		case next := <-cfg.orders:
+			err = cfg.send(next)
+		case next := <-cfg.requests:
+			err = cfg.send(next)
+		case <-cfg.restart:
 			return status.Error(codeReconnect, "this agent became the leader: reconnect")
-		case <-w.ctx.Done():
-			return closeStatus(w.ctx)
+		case <-cfg.ctx.Done():
+			return closeStatus(cfg.ctx)
 		case <-changed:
 			leader, changed = s.currentLeader()
-			err = w.send(w.leader(leader))
-		case <-w.probe: // the host is late, so every renewal from now on requests a response
-			if w.received.Swap(false) {
+			err = cfg.send(cfg.leader(leader))
+		case <-cfg.probe: // the host is late, so every renewal from now on requests a response
+			if cfg.received.Swap(false) {
 				missed = 0
 			}
-			missed = max(missed, w.renewalsBeforeProbe)
+			missed = max(missed, cfg.renewalsBeforeProbe)
 			leader, _ = s.currentLeader()
-			err = w.send(w.renew(leader, true))
+			err = cfg.send(cfg.renew(leader, true))
 		}
 	}
 	return err

@@ -76,14 +76,14 @@ func (KeeperGone) event()     {}
 // orders.
 type Server struct {
 	linkpb.UnimplementedLinkServer
-	log     hclog.Logger
-	observe func(Event)
-	idle    time.Duration
+	log         hclog.Logger
+	observe     func(Event)
+	idleTimeout time.Duration
 	// silentAfter, renewEvery and maxMissed equal SilentAfter, renewInterval and maxMissedRenewals, except in tests.
 	silentAfter, renewEvery time.Duration
 	maxMissed               int
 	guard                   Guard
-	claims                  chan struct{}      // semaphore of size maxClaims
+	ownershipChecks         chan struct{}      // semaphore of size maxOwnershipChecks
 	streams, execStreams    *connlimit.Counter // open streams per identified node
 
 	// eventMu is held while a stream or host changes state and its event is emitted, so that events arrive in the
@@ -91,11 +91,11 @@ type Server struct {
 	eventMu sync.Mutex
 	mu      sync.Mutex
 	leader  *linkpb.Leader
-	hosts   hosts
+	hosts   hostIndex
 	keepers map[Keeper]*keeperStream
-	// keeperStreams also has the streams that newer ones have replaced.
+	// keeperStreams holds every open keeper stream. Unlike keepers, it includes the streams that newer ones have replaced.
 	keeperStreams map[streamID]*keeperStream
-	execs         map[string]pendingExec // by session
+	execs         map[string]pendingExec // keyed by session ID
 	// lastContactInTerm is the time of the last message from any host. It is zero if none has arrived since this
 	// agent became the leader.
 	lastContactInTerm time.Time
@@ -115,24 +115,24 @@ func NewServer(log hclog.Logger, observe func(Event), guard Guard) *Server {
 // newServer is like NewServer, but closes connections that have had no stream for the idle duration.
 func newServer(log hclog.Logger, observe func(Event), guard Guard, idle time.Duration) *Server {
 	return &Server{
-		idle:          idle,
+		idleTimeout:   idle,
 		log:           log,
 		observe:       observe,
 		leader:        &linkpb.Leader{Protocol: Protocol},
-		hosts:         newHosts(),
+		hosts:         newHostIndex(),
 		keepers:       make(map[Keeper]*keeperStream),
 		execs:         make(map[string]pendingExec),
 		keeperStreams: make(map[streamID]*keeperStream),
 		changed:       make(chan struct{}),
 		restart:       make(chan struct{}),
 
-		silentAfter: SilentAfter,
-		renewEvery:  renewInterval,
-		maxMissed:   maxMissedRenewals,
-		guard:       guard,
-		claims:      make(chan struct{}, maxClaims),
-		streams:     connlimit.New(maxNodeStreams),
-		execStreams: connlimit.New(maxNodeStreams),
+		silentAfter:     SilentAfter,
+		renewEvery:      renewInterval,
+		maxMissed:       maxMissedRenewals,
+		guard:           guard,
+		ownershipChecks: make(chan struct{}, maxOwnershipChecks),
+		streams:         connlimit.New(maxNodeStreams),
+		execStreams:     connlimit.New(maxNodeStreams),
 	}
 }
 
@@ -146,7 +146,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	server := s.newGRPCServer(open)
 	stop := context.AfterFunc(ctx, func() {
 		var grace time.Duration
-		if now, _ := s.currentLeader(); now.Address != "" {
+		if leader, _ := s.currentLeader(); leader.Address != "" {
 			grace = handoverGrace // gives the nodes time to follow the redirect
 		}
 		time.AfterFunc(grace, closeAll)
@@ -248,12 +248,12 @@ func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.
 		return err
 	}
 	host := s.join(hello.GpuUuids)
-	driver := s.driverUp(stream.Context(), host, hello)
+	driver := s.registerDriver(stream.Context(), host, hello)
 	ctx := driver.ctx
 	end := driver.end
 	defer end(nil)
-	defer s.driverGone(host, driver)
-	s.cacheReported(host, driver, hello.GpuUuids, first.GetCache())
+	defer s.unregisterDriver(host, driver)
+	s.observeCacheReport(host, driver, hello.GpuUuids, first.GetCache())
 	received := new(atomic.Bool)
 	timer := new(renewalTimer)
 	// The receiving goroutine answers renewal requests itself, because waking sendLoop would cost more than the answer.
@@ -269,15 +269,15 @@ func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.
 			received.Store(true)
 			h = s.rejoin(h, hello.GpuUuids)
 			if request := report.GetRenew(); request != nil {
-				timer.postpone(s.requestedRenewalLasts())
+				timer.postpone(s.requestedRenewalDuration())
 				if err := sender.send(s.renewNode(h, request)); err != nil {
 					end(err)
 					return
 				}
 			}
-			s.cacheReported(host, driver, hello.GpuUuids, report.GetCache())
-			s.checked(hello.GpuUuids, report.GetChecked())
-			s.sampled(hello.GpuUuids, report.GetSamples())
+			s.observeCacheReport(host, driver, hello.GpuUuids, report.GetCache())
+			s.observeCheckResult(hello.GpuUuids, report.GetChecked())
+			s.observeSamples(hello.GpuUuids, report.GetSamples())
 			if newHello := report.GetHello(); newHello != nil {
 				if err := s.authorizeClaim(ctx, "", newHello.GpuUuids); err != nil {
 					end(err)
@@ -288,7 +288,7 @@ func (s *Server) Node(stream grpc.BidiStreamingServer[linkpb.NodeReport, linkpb.
 			}
 		}
 	}()
-	return sendLoop(s, writer[linkpb.NodeOrder]{
+	return sendLoop(s, sendLoopConfig[linkpb.NodeOrder]{
 		ctx:            ctx,
 		received:       received,
 		orders:         driver.downloads,
@@ -325,7 +325,7 @@ func (s *Server) Device(stream grpc.BidiStreamingServer[linkpb.DeviceReport, lin
 			s.observe(Inventory{m.Gpus})
 		}
 	}()
-	return sendLoop(s, writer[linkpb.DeviceOrder]{
+	return sendLoop(s, sendLoopConfig[linkpb.DeviceOrder]{
 		ctx:     ctx,
 		send:    stream.Send,
 		restart: restart,
@@ -354,9 +354,12 @@ func newLifetime(stream context.Context) lifetime {
 	return lifetime{ctx, end}
 }
 
-// replace makes the client of an earlier stream reconnect when this stream ends. A busy server can read an abandoned
-// stream last, and would otherwise ignore the live one forever. Ending the earlier stream immediately would make two
-// processes with the same identity evict each other in a loop.
+// replace records that this stream supersedes an earlier one. When this stream ends, the client of the earlier stream
+// is told to reconnect.
+//
+// A busy server can read an abandoned stream after the live one, and would otherwise ignore the live one forever. The
+// earlier stream is not ended immediately, because two processes with the same identity would then evict each other
+// in a loop.
 func (l lifetime) replace(earlier lifetime) {
 	context.AfterFunc(l.ctx, func() { earlier.end(errReplaced) })
 }
@@ -367,8 +370,8 @@ var errFrozen = status.Error(codes.DeadlineExceeded, "stream timed out: the proc
 
 // closeStatus returns the error with which to close a stream. It is nil unless the context's cause is a gRPC status.
 func closeStatus(ctx context.Context) error {
-	if why, is := status.FromError(context.Cause(ctx)); is {
-		return why.Err()
+	if cause, isStatus := status.FromError(context.Cause(ctx)); isStatus {
+		return cause.Err()
 	}
 	return nil
 }

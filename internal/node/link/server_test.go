@@ -17,7 +17,7 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-func TestStreamsBeginWithAHello(t *testing.T) {
+func TestServer_RequiresHelloFirst(t *testing.T) {
 	a := startAgent(t, "", nil)
 	node, err := dial(t, a.address).Node(testContext(t))
 	if err != nil {
@@ -27,7 +27,7 @@ func TestStreamsBeginWithAHello(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := node.Recv(); status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "hello") {
-		t.Errorf("a node that beats before its hello: %v", err)
+		t.Errorf("a heartbeat before the hello: %v, want InvalidArgument", err)
 	}
 	for name, first := range map[string]*linkpb.KeeperReport{
 		"a report before the hello": stepOf(1), "a hello without a lane": admitOf("", linkpb.LaneState_LANE_STATE_NEW), "nothing": {},
@@ -88,27 +88,27 @@ func TestServer_RepeatsTheLeaderMessage(t *testing.T) {
 		n, err := node.Recv()
 		d, err2 := device.Recv()
 		if err := errors.Join(err, err2); err != nil || n.GetLeader() == nil || d.GetLeader() == nil {
-			t.Fatalf("they hear %v and %v: %v", n, d, err)
+			t.Fatalf("the plugins received %v and %v (%v), want Leader messages", n, d, err)
 		}
 	}
 }
 
-func TestOrdersCarryTheTerm(t *testing.T) {
+func TestSend_StampsOrdersWithTerm(t *testing.T) {
 	a := startAgent(t, "", asLeader(gang.Fence{Epoch: 2, Index: 7}))
 	if a.Send(keeperNamed("lane"), &linkpb.KeeperOrder{}) {
-		t.Error("an order to a lane without a keeper was taken")
+		t.Error("Send accepted an order for a lane without a keeper")
 	}
 	k := openKeeper(t, a, "lane", linkpb.LaneState_LANE_STATE_IDLE)
 	forged := &linkpb.Fence{Epoch: 9, Index: 9}
 	if !a.Send(keeperNamed("lane"), &linkpb.KeeperOrder{Fence: forged, Order: &linkpb.KeeperOrder_Run{Run: &linkpb.Run{Gang: "g", Attempt: 3}}}) {
-		t.Fatal("the order was not taken")
+		t.Fatal("Send rejected the order")
 	}
 	order := k.next()
 	for order.GetLease() != nil {
 		order = k.next()
 	}
 	if f := order.GetFence(); order.GetRun().GetGang() != "g" || f.GetEpoch() != 2 || f.GetIndex() != 7 {
-		t.Errorf("got %v, want the run of g under 2.7", order)
+		t.Errorf("got %v, want the run of g with epoch 2 and index 7", order)
 	}
 }
 
@@ -129,7 +129,7 @@ func TestServer_RestartsStreamsWhenItBecomesLeader(t *testing.T) {
 }
 
 // Any agent renews the lease of an admitted keeper. A keeper that is not admitted never gets a lease.
-func TestLeases(t *testing.T) {
+func TestServer_RenewsOnlyAdmittedKeepers(t *testing.T) {
 	lease := func(o *linkpb.KeeperOrder) bool { return o.GetLease() != nil }
 	for _, c := range []struct {
 		name     string
@@ -168,7 +168,7 @@ func TestLeases(t *testing.T) {
 	}
 }
 
-func TestNoLeaseBeforeTheAdmissionNorAfterARefusal(t *testing.T) {
+func TestServer_SendsNoLeaseBeforeAdmissionOrAfterRefusal(t *testing.T) {
 	a := startAgent(t, "", func(s *Server) {
 		s.renewEvery = 20 * time.Millisecond
 		s.maxMissed = math.MaxInt
@@ -206,25 +206,25 @@ func TestKeeper_NewestStreamWins(t *testing.T) {
 	first := openKeeper(t, a, "lane", linkpb.LaneState_LANE_STATE_IDLE)
 	second := openKeeper(t, a, "lane", linkpb.LaneState_LANE_STATE_IDLE)
 	if !a.Send(keeperNamed("lane"), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Close{Close: &linkpb.Close{Reason: "idle"}}}) {
-		t.Fatal("the order was not taken")
+		t.Fatal("Send rejected the order")
 	}
 	for second.next().GetClose() == nil {
 	}
-	finish(t, first)
+	closeStream(t, first)
 	if events, _ := a.all(); slices.Contains(events, Event(KeeperGone{keeperNamed("lane")})) {
-		t.Error("the lane is gone with its old stream")
+		t.Error("the end of the replaced stream emitted KeeperGone")
 	}
-	finish(t, second)
+	closeStream(t, second)
 	if got := await[KeeperGone](t, a.recorder, 1); got[0].Keeper.Lane != "lane" {
 		t.Errorf("%v is gone", got)
 	}
 	if a.Send(keeperNamed("lane"), &linkpb.KeeperOrder{}) {
-		t.Error("an order was taken for a lane whose keeper is gone")
+		t.Error("Send accepted an order for a lane whose keeper is gone")
 	}
 }
 
-// finish closes the client's side of a stream, and waits for the agent to close its side.
-func finish(t *testing.T, k *keeper) {
+// closeStream closes the client's side of a stream, and waits for the agent to close its side.
+func closeStream(t *testing.T, k *keeper) {
 	t.Helper()
 	if err := k.CloseSend(); err != nil {
 		t.Fatal(err)
@@ -241,7 +241,7 @@ func finish(t *testing.T, k *keeper) {
 }
 
 // A keeper's reports are observed in order, and before its KeeperGone event.
-func TestReportsOfAStreamAreObservedInOrder(t *testing.T) {
+func TestKeeper_ReportsAreObservedInOrder(t *testing.T) {
 	a := startAgent(t, "", nil)
 	k := openKeeper(t, a, "lane", linkpb.LaneState_LANE_STATE_BUSY)
 	const steps = 200
@@ -264,7 +264,7 @@ func TestReportsOfAStreamAreObservedInOrder(t *testing.T) {
 }
 
 // A keeper that reads no orders is disconnected. It will reconnect and report its state.
-func TestAStuckKeeperIsDisconnected(t *testing.T) {
+func TestServer_DisconnectsStuckKeeper(t *testing.T) {
 	a := startAgent(t, "", asLeader(gang.Fence{Epoch: 1, Index: 1}))
 	k := openKeeper(t, a, "lane", linkpb.LaneState_LANE_STATE_IDLE)
 	run := &linkpb.Run{Gang: "g", Params: make([]byte, 256<<10)}
@@ -276,7 +276,7 @@ func TestAStuckKeeperIsDisconnected(t *testing.T) {
 		}
 	}
 	if accepted < maxQueuedOrders {
-		t.Errorf("%d orders were taken, want at least %d", accepted, maxQueuedOrders)
+		t.Errorf("Send accepted %d orders, want at least %d", accepted, maxQueuedOrders)
 	}
 	await[KeeperGone](t, a.recorder, 1)
 	for i := 0; ; i++ {
@@ -284,7 +284,7 @@ func TestAStuckKeeperIsDisconnected(t *testing.T) {
 			return
 		}
 		if i > accepted {
-			t.Fatal("the stream goes on")
+			t.Fatal("the stream did not end")
 		}
 	}
 }
@@ -308,13 +308,13 @@ func TestKeeper_AllocationsOfOneLaneAreIndependent(t *testing.T) {
 		t.Fatal("the second keeper cannot be reached")
 	}
 	if got := second.next().GetNotAdmitted(); got == nil {
-		t.Error("the second keeper got another order than its own")
+		t.Error("the second keeper did not get its refusal")
 	}
 	if err := second.CloseSend(); err != nil {
 		t.Fatal(err)
 	}
 	if got := await[KeeperGone](t, a.recorder, 1); got[0].Keeper.Allocation != "another" {
-		t.Errorf("gone is %+v", got[0])
+		t.Errorf("KeeperGone = %+v, want the second allocation", got[0])
 	}
 	if !a.Send(keeperNamed("lane"), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Close{Close: &linkpb.Close{}}}) {
 		t.Fatal("the first keeper cannot be reached any more")
@@ -333,7 +333,7 @@ func TestServer_RedirectsNodesOnShutdown(t *testing.T) {
 	next := startAgent(t, "", asLeader(gang.Fence{Epoch: 1, Index: 2}))
 	last := startAgent(t, "", asLeader(gang.Fence{Epoch: 1, Index: 1}))
 	for _, gpu := range []string{"u0", "u1", "u2"} {
-		runNode(t, clientOf(last.address), gpu)
+		runNode(t, clientConfigFor(last.address), gpu)
 	}
 	await[DriverHello](t, last.recorder, 3)
 	last.SetLeader(false, next.address, gang.Sealed{})
@@ -343,7 +343,7 @@ func TestServer_RedirectsNodesOnShutdown(t *testing.T) {
 
 // If a node's driver plugin is frozen while another of its processes is alive, the plugin's stream ends, and it no
 // longer counts as connected.
-func TestAFrozenProcessIsDisconnected(t *testing.T) {
+func TestServer_DisconnectsFrozenProcess(t *testing.T) {
 	a := startAgent(t, "", func(s *Server) {
 		s.renewEvery = 50 * time.Millisecond
 		s.maxMissed = 10
@@ -353,15 +353,15 @@ func TestAFrozenProcessIsDisconnected(t *testing.T) {
 		t.Fatal(err)
 	}
 	await[DriverHello](t, a.recorder, 1)
-	background(t, func(ctx context.Context) error {
+	runInBackground(t, func(ctx context.Context) error {
 		hello := func() *linkpb.Admit { return &linkpb.Admit{Lane: "l", GpuUuids: []string{"u0"}} }
-		return RunKeeper(ctx, clientOf(a.address), hello, NewQueue(10), make(chan *linkpb.KeeperOrder, 10_000))
+		return RunKeeper(ctx, clientConfigFor(a.address), hello, NewQueue(10), make(chan *linkpb.KeeperOrder, 10_000))
 	})
 	for err = nil; err == nil; {
 		_, err = frozen.Recv()
 	}
 	if status.Code(err) != codes.DeadlineExceeded {
-		t.Errorf("its stream ended with %v", err)
+		t.Errorf("the frozen plugin's stream ended with %v, want DeadlineExceeded", err)
 	}
 	await[DriverGone](t, a.recorder, 1)
 	if gone := await[KeeperGone](t, a.recorder, 0); len(gone) > 0 {
@@ -373,8 +373,8 @@ func TestAFrozenProcessIsDisconnected(t *testing.T) {
 func TestKeeper_ReplacedStreamRestartsWhenItsReplacementEnds(t *testing.T) {
 	a := startAgent(t, "", asLeader(gang.Fence{Epoch: 1, Index: 1}))
 	live := openKeeper(t, a, "lane", linkpb.LaneState_LANE_STATE_BUSY)
-	finish(t, openKeeper(t, a, "lane", linkpb.LaneState_LANE_STATE_BUSY))
-	wantRestart(t, live.Recv)
+	closeStream(t, openKeeper(t, a, "lane", linkpb.LaneState_LANE_STATE_BUSY))
+	requireReconnect(t, live.Recv)
 }
 
 func TestNode_ReplacedStreamRestartsWhenItsReplacementEnds(t *testing.T) {
@@ -394,11 +394,11 @@ func TestNode_ReplacedStreamRestartsWhenItsReplacementEnds(t *testing.T) {
 	if err := streams[1].CloseSend(); err != nil {
 		t.Fatal(err)
 	}
-	wantRestart(t, streams[0].Recv)
+	requireReconnect(t, streams[0].Recv)
 }
 
-// wantRestart requires that a stream ends with a request to reconnect immediately.
-func wantRestart[O any](t *testing.T, receive func() (*O, error)) {
+// requireReconnect requires that a stream ends with a request to reconnect immediately.
+func requireReconnect[O any](t *testing.T, receive func() (*O, error)) {
 	t.Helper()
 	var err error
 	for err == nil {

@@ -12,12 +12,13 @@ const timeoutMemory = time.Minute
 // heartbeat, so nodes that kept leaving an overloaded leader and returning would keep it overloaded.
 type timeouts struct {
 	base   time.Duration
-	recent map[string]expiries // by address
+	recent map[string]expiries // keyed by agent address
 	// overloadedAt is when an agent last announced an overload. It applies to all agents, because a successor will
 	// have the same load, plus all the reconnections.
 	overloadedAt time.Time
 }
 
+// expiries counts the recent timeouts of streams to one agent.
 type expiries struct {
 	count int
 	last  time.Time
@@ -30,9 +31,10 @@ func (t *timeouts) count(address string) int {
 	return 0
 }
 
-// after returns the timeout that applies after count expiries. It is capped so that a node reaches a frozen leader's
-// successor before the successor gives up on the node's lanes, or considers itself cut off.
-func (t *timeouts) after(count int) time.Duration {
+// afterExpiries returns the timeout for an agent that has recently timed out count times. The timeout is capped, so
+// that a node reaches a frozen leader's successor in time. Otherwise the successor would give up on the node's lanes,
+// or consider itself cut off.
+func (t *timeouts) afterExpiries(count int) time.Duration {
 	limit := t.base * 5 / 2
 	if time.Since(t.overloadedAt) < timeoutMemory {
 		return limit
@@ -40,20 +42,20 @@ func (t *timeouts) after(count int) time.Duration {
 	return min(t.base*time.Duration(1+count), limit)
 }
 
-// connecting is the timeout for a stream's first message. It ignores one expiry, because followers
-// send nodes back to a frozen leader until it has lost the lock.
-func (t *timeouts) connecting(address string) time.Duration {
-	return t.after(max(0, t.count(address)-1))
+// firstMessage returns the timeout for a stream's first message. It ignores one expiry, because followers send nodes
+// back to a frozen leader until it has lost the lock.
+func (t *timeouts) firstMessage(address string) time.Duration {
+	return t.afterExpiries(max(0, t.count(address)-1))
 }
 
-// connected is the timeout for each further message.
-func (t *timeouts) connected(address string) time.Duration {
-	return t.after(t.count(address))
+// nextMessage returns the timeout for each further message.
+func (t *timeouts) nextMessage(address string) time.Duration {
+	return t.afterExpiries(t.count(address))
 }
 
-// expired records a timeout. After an overload, only this agent keeps the long timeout, because long waits for
+// recordExpiry records a timeout. After an overload, only this agent keeps the long timeout, because long waits for
 // several unreachable agents would add up.
-func (t *timeouts) expired(address string) {
+func (t *timeouts) recordExpiry(address string) {
 	count := t.count(address) + 1
 	if time.Since(t.overloadedAt) < timeoutMemory {
 		count = count + 2

@@ -18,7 +18,7 @@ func streamToLeader(t *testing.T, s *search, address string, messages int, delay
 	for received, last := 0, time.Now(); ; {
 		select {
 		case <-ctx.Done():
-			s.ended(address, streamResult{err: context.Cause(ctx), wasLeader: w.wasLeader})
+			s.recordResult(address, streamResult{err: context.Cause(ctx), wasLeader: w.wasLeader})
 			return received, time.Since(last)
 		case <-time.After(delay):
 			if received < messages {
@@ -53,9 +53,9 @@ func TestTimeouts_NodeLeavesAFrozenLeaderPromptly(t *testing.T) {
 		}{
 			{"first freeze", "a", 1},
 			{"sent back by a follower", "a", 0},
-			{"its successor", "b", 1},
-			{"its second term", "a", 1},
-			{"long after it recovered", "a", 100},
+			{"the leader's successor", "b", 1},
+			{"the first leader's second term", "a", 1},
+			{"long after the leader recovered", "a", 100},
 		} {
 			if _, waited := streamToLeader(t, s, c.address, c.messages, renewInterval); waited != deadAfter {
 				t.Errorf("%s: left after %s, want %s", c.name, waited, deadAfter)

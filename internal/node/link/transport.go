@@ -38,7 +38,7 @@ func (s *Server) newGRPCServer(ctx context.Context) *grpc.Server {
 		security = credentials.NewTLS(s.guard.TLS)
 	}
 	server := grpc.NewServer(
-		grpc.Creds(timedCredentials{security, ctx, s.idle, s.log}),
+		grpc.Creds(timedCredentials{security, ctx, s.idleTimeout, s.log}),
 		grpc.ChainStreamInterceptor(s.authenticate, s.enforceTimeouts),
 		grpc.MaxConcurrentStreams(1), // so that the connection limit also limits streams
 		grpc.MaxRecvMsgSize(maxMessageBytes),
@@ -109,7 +109,7 @@ func (s *Server) enforceTimeouts(server any, stream grpc.ServerStream, info *grp
 	timed := &timedStream{ServerStream: stream, expiry: conn.expiry, blocked: time.AfterFunc(math.MaxInt64, func() { conn.Close() })}
 	timed.mayBlock = isExec(info)
 	defer timed.blocked.Stop()
-	defer timed.advance(streamEnded, s.idle)
+	defer timed.advance(streamEnded, s.idleTimeout)
 	return serve(server, timed)
 }
 
@@ -126,7 +126,7 @@ const (
 type timedStream struct {
 	grpc.ServerStream
 	expiry, blocked *time.Timer
-	// mayBlock is for exec sessions, whose command need not read its input.
+	// mayBlock disables sendTimeout. It is set for exec sessions, whose command need not read its input.
 	mayBlock bool
 
 	mu    sync.Mutex // a receiving goroutine may outlive the handler

@@ -46,7 +46,7 @@ func awaitClosed(t *testing.T, conn net.Conn) {
 	}
 }
 
-func TestSilentClientsAreDisconnected(t *testing.T) {
+func TestTransport_DisconnectsSilentClients(t *testing.T) {
 	a := agentWithIdleTimeout(t, 100*time.Millisecond)
 	for _, sent := range []string{"", http2.ClientPreface[:9], http2.ClientPreface + emptySettings} {
 		awaitClosed(t, dialRaw(t, a, sent))
@@ -60,7 +60,7 @@ func TestSilentClientsAreDisconnected(t *testing.T) {
 	}
 }
 
-func TestActiveStreamsOutliveTheIdleTimeout(t *testing.T) {
+func TestTransport_ActiveStreamsOutliveIdleTimeout(t *testing.T) {
 	t.Parallel()
 	a := agentWithIdleTimeout(t, 2*time.Second)
 	k := openKeeper(t, a, "lane", linkpb.LaneState_LANE_STATE_IDLE)
@@ -69,7 +69,7 @@ func TestActiveStreamsOutliveTheIdleTimeout(t *testing.T) {
 	await[KeeperReported](t, a.recorder, 2)
 }
 
-func TestPingFloodsAreDisconnected(t *testing.T) {
+func TestTransport_DisconnectsPingFloods(t *testing.T) {
 	conn := dialRaw(t, agentWithIdleTimeout(t, time.Hour), http2.ClientPreface+emptySettings)
 	frames := http2.NewFramer(conn, nil)
 	for range 100 {
@@ -78,7 +78,7 @@ func TestPingFloodsAreDisconnected(t *testing.T) {
 	awaitClosed(t, conn)
 }
 
-func TestOneStreamPerConnection(t *testing.T) {
+func TestTransport_AllowsOneStreamPerConnection(t *testing.T) {
 	client := dial(t, startAgent(t, "", nil).address)
 	if _, err := client.Device(testContext(t)); err != nil {
 		t.Fatal(err)
@@ -90,7 +90,7 @@ func TestOneStreamPerConnection(t *testing.T) {
 	}
 }
 
-func TestOversizedHeadersAreRefused(t *testing.T) {
+func TestTransport_RefusesOversizedHeaders(t *testing.T) {
 	ctx := metadata.AppendToOutgoingContext(testContext(t), tokenHeader, strings.Repeat("x", maxHeaderBytes))
 	stream, err := dial(t, startAgent(t, "", nil).address).Device(ctx)
 	if err == nil {
@@ -101,7 +101,7 @@ func TestOversizedHeadersAreRefused(t *testing.T) {
 	}
 }
 
-func TestClientsThatDoNotReadAreDisconnected(t *testing.T) {
+func TestTransport_DisconnectsClientsThatDoNotRead(t *testing.T) {
 	t.Parallel()
 	a := startAgent(t, "", func(s *Server) { s.renewEvery = time.Hour })
 	stream, err := dial(t, a.address).Keeper(t.Context())
@@ -117,7 +117,7 @@ func TestClientsThatDoNotReadAreDisconnected(t *testing.T) {
 	await[KeeperGone](t, a.recorder, 1)
 }
 
-func TestShutdownDoesNotWaitForAHandshake(t *testing.T) {
+func TestTransport_ShutdownDoesNotWaitForHandshake(t *testing.T) {
 	a := agentWithIdleTimeout(t, time.Hour)
 	conn := dialRaw(t, a, "")
 	if _, err := conn.Read(make([]byte, 1)); err != nil { // the server's SETTINGS

@@ -56,7 +56,7 @@ func (s *Server) OrderDownloads(uuid string, o weights.Order) bool {
 	return true
 }
 
-func (s *Server) cacheReported(h *host, stream *driverStream, uuids []string, m *linkpb.CacheReport) {
+func (s *Server) observeCacheReport(h *host, stream *driverStream, uuids []string, m *linkpb.CacheReport) {
 	if m != nil {
 		s.observeDriver(h, stream, CacheReported{uuids, decodeReport(m)})
 	}

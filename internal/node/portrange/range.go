@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// lowest is the lowest port that a rank can bind without privileges.
-	lowest = 1024
+	// lowestPort is the lowest port that a rank can bind without privileges.
+	lowestPort = 1024
 	// defaultProbePort is in Linux's default ephemeral range, like the ports of ranks, so that the
 	// same firewall rules apply. It is even, because listeners on port 0 get odd ones first.
 	defaultProbePort = 60998
@@ -42,8 +42,8 @@ func Parse(text string) (Range, error) {
 	from, to, _ := strings.Cut(text, "-")
 	first, errFirst := strconv.ParseUint(from, 10, 16)
 	last, errLast := strconv.ParseUint(to, 10, 16)
-	if errFirst != nil || errLast != nil || first < lowest || last <= first {
-		return Range{}, fmt.Errorf(`port_range: %q is not a range of at least two ports from %d to 65535, such as "61000-61099"`, text, lowest)
+	if errFirst != nil || errLast != nil || first < lowestPort || last <= first {
+		return Range{}, fmt.Errorf(`port_range: %q is not a range of at least two ports from %d to 65535, such as "61000-61099"`, text, lowestPort)
 	}
 	return Range{uint16(first), uint16(last)}, nil
 }
@@ -66,7 +66,7 @@ func (r Range) ProbePort() int {
 
 // Listen listens on host at a port that is neither in use nor reserved.
 func (r Range) Listen(ctx context.Context, config net.ListenConfig, host string) (net.Listener, error) {
-	l, reservation, err := r.take(ctx, config, host)
+	l, reservation, err := r.reserveAndListen(ctx, config, host)
 	if err == nil {
 		reservation.Close() // the listener now holds the port
 	}
@@ -82,19 +82,20 @@ type Reservation struct {
 
 // Reserve finds a port that is free on all addresses, for another process to listen on.
 func (r Range) Reserve(ctx context.Context) (*Reservation, error) {
-	l, reservation, err := r.take(ctx, net.ListenConfig{}, "")
+	l, reservation, err := r.reserveAndListen(ctx, net.ListenConfig{}, "")
 	if err == nil {
 		l.Close()
 	}
 	return reservation, err
 }
 
-func (r Range) take(ctx context.Context, config net.ListenConfig, host string) (net.Listener, *Reservation, error) {
+// reserveAndListen finds a free port, and returns both a listener on it and its reservation.
+func (r Range) reserveAndListen(ctx context.Context, config net.ListenConfig, host string) (net.Listener, *Reservation, error) {
 	listen := func(port int) (net.Listener, error) {
 		return config.Listen(ctx, "tcp", net.JoinHostPort(host, strconv.Itoa(port)))
 	}
 	if r.IsZero() {
-		return takeEphemeral(listen)
+		return reserveEphemeral(listen)
 	}
 	// A random start makes it unlikely that the ranks of an earlier attempt still dial the port.
 	count := int(r.Last - r.First)
@@ -116,7 +117,8 @@ func (r Range) take(ctx context.Context, config net.ListenConfig, host string) (
 	return nil, nil, fmt.Errorf("%w in port_range %d-%d: widen it in this node's gangd-driver plugin block", ErrExhausted, r.First, r.Last)
 }
 
-func takeEphemeral(listen func(port int) (net.Listener, error)) (net.Listener, *Reservation, error) {
+// reserveEphemeral listens on a port that the kernel chooses, and reserves it. It tries again if the port is already reserved.
+func reserveEphemeral(listen func(port int) (net.Listener, error)) (net.Listener, *Reservation, error) {
 	for range kernelTries {
 		l, err := listen(0)
 		if err == nil {

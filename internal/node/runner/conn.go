@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// sendQueue is the maximum number of lines waiting to be written.
-	sendQueue = 64
+	// sendQueueLength is the maximum number of lines waiting to be written.
+	sendQueueLength = 64
 
 	// SendTimeout limits both how long Send waits for space in the queue, and how long writing one line may take. A
 	// peer that reads nothing for that long is considered dead.
@@ -29,7 +29,7 @@ var ErrSlowPeer = errors.New("peer is not reading")
 type Conn struct {
 	nc     net.Conn
 	reader *bufio.Reader
-	side   Receiver // the side that this end receives for
+	side   Receiver // this end's side, which is the receiver of the messages that it reads
 
 	queue   chan []byte
 	closing chan struct{} // closed by Close: the writer flushes the queue, then exits
@@ -44,7 +44,7 @@ func NewConn(nc net.Conn, self Receiver) *Conn {
 		nc:      nc,
 		reader:  bufio.NewReaderSize(nc, 64<<10),
 		side:    self,
-		queue:   make(chan []byte, sendQueue),
+		queue:   make(chan []byte, sendQueueLength),
 		closing: make(chan struct{}),
 		done:    make(chan struct{}),
 	}
@@ -86,7 +86,7 @@ func (c *Conn) TrySend(m Message) error {
 		return nil
 	default:
 		c.nc.Close()
-		return fmt.Errorf("send %s: %w: %d messages queued", m.Type(), ErrSlowPeer, sendQueue)
+		return fmt.Errorf("send %s: %w: %d messages queued", m.Type(), ErrSlowPeer, sendQueueLength)
 	}
 }
 

@@ -26,12 +26,13 @@ type Message interface {
 	validate() error
 }
 
-// Receiver is the side to which a message is addressed. The type "checkpoint" has a different meaning on each side.
+// Receiver is the side to which a message is addressed. Decoding needs it, because the message type "checkpoint" has
+// a different meaning on each side.
 type Receiver int
 
 const (
-	ToRunner Receiver = iota // orders
-	ToKeeper                 // reports
+	ToRunner Receiver = iota // orders, from the keeper
+	ToKeeper                 // reports, from the runner
 )
 
 func (r Receiver) String() string {
@@ -203,7 +204,7 @@ type Result struct {
 type Failure struct {
 	Attempt
 	Error
-	Retire bool `json:"retire,omitempty"` // as in Result
+	Retire bool `json:"retire,omitempty"` // has the same meaning as Result.Retire
 }
 
 func (Order) Type() string           { return "run" }

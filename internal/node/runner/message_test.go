@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-var seaOne = Attempt{Gang: "sea", Number: 1}
+var firstAttempt = Attempt{Gang: "sea", Number: 1}
 
 // messages holds one message of each type, with every field set.
 var messages = []struct {
@@ -16,28 +16,28 @@ var messages = []struct {
 	m  Message
 }{
 	{ToRunner, Order{
-		Attempt: seaOne, Rank: 1, World: 2, Peers: []string{"node1", "node2"},
+		Attempt: firstAttempt, Rank: 1, World: 2, Peers: []string{"node1", "node2"},
 		Env:       map[string]string{"MASTER_ADDR": "node1", "MASTER_PORT": "2950"},
 		Params:    []byte(`{"prompt":"a \"red\" ball"}`),
 		Inputs:    map[string]string{"image": "/in/image"},
 		Resume:    &Resume{Step: 3, Shards: []Shard{{Rank: 0, Path: "/c/0", SHA256: "ab", Bytes: 7}}},
 		OutputDir: "/out", CheckpointDir: "/ckpt",
 	}},
-	{ToRunner, CheckpointOrder{Attempt: seaOne, AtStep: 9}},
-	{ToRunner, CheckpointOrder{Attempt: seaOne, AtStep: 9, Hold: true}},
-	{ToRunner, Cancel{Attempt: seaOne}},
+	{ToRunner, CheckpointOrder{Attempt: firstAttempt, AtStep: 9}},
+	{ToRunner, CheckpointOrder{Attempt: firstAttempt, AtStep: 9, Hold: true}},
+	{ToRunner, Cancel{Attempt: firstAttempt}},
 	{ToRunner, Drain{}},
 	{ToKeeper, Hello{Protocol: 1, ModelDigest: "sha256:1", LocalRank: 3, PID: 77}},
 	{ToKeeper, Ready{ModelDigest: "sha256:2"}},
-	{ToKeeper, Stage{Attempt: seaOne, Stage: StageDenoise}},
-	{ToKeeper, Step{Attempt: seaOne, I: 2, N: 30, Millis: 12.5, CRC: 1 << 31, Finite: true}},
-	{ToKeeper, Checkpoint{Attempt: seaOne, I: 2, Path: "/ckpt/2", SHA256: "cd", Bytes: 1 << 40}},
-	{ToKeeper, Checkpoint{Attempt: seaOne, I: 12}},
-	{ToKeeper, Result{Attempt: seaOne, Path: "/out/v.mp4", Thumbnail: "/out/t.png", ContentType: "video/mp4"}},
-	{ToKeeper, Failure{Attempt: seaOne, Error: Error{Class: "peer_lost", Retryable: true, Message: "rank 3\nis gone"}}},
-	{ToKeeper, Failure{Attempt: seaOne, Error: Error{Class: ClassCorrupt, Retryable: true, Message: "step 4", Rank: new(int), GoodStep: 3}}},
+	{ToKeeper, Stage{Attempt: firstAttempt, Stage: StageDenoise}},
+	{ToKeeper, Step{Attempt: firstAttempt, I: 2, N: 30, Millis: 12.5, CRC: 1 << 31, Finite: true}},
+	{ToKeeper, Checkpoint{Attempt: firstAttempt, I: 2, Path: "/ckpt/2", SHA256: "cd", Bytes: 1 << 40}},
+	{ToKeeper, Checkpoint{Attempt: firstAttempt, I: 12}},
+	{ToKeeper, Result{Attempt: firstAttempt, Path: "/out/v.mp4", Thumbnail: "/out/t.png", ContentType: "video/mp4"}},
+	{ToKeeper, Failure{Attempt: firstAttempt, Error: Error{Class: "peer_lost", Retryable: true, Message: "rank 3\nis gone"}}},
+	{ToKeeper, Failure{Attempt: firstAttempt, Error: Error{Class: ClassCorrupt, Retryable: true, Message: "step 4", Rank: new(int), GoodStep: 3}}},
 	{ToKeeper, Failure{Error: Error{Class: ClassLoad, Message: "no weights"}}},
-	{ToKeeper, Warning{Attempt: seaOne, Class: ClassCorrupt, Message: "step 4", Rank: new(int)}},
+	{ToKeeper, Warning{Attempt: firstAttempt, Class: ClassCorrupt, Message: "step 4", Rank: new(int)}},
 	{ToKeeper, Ready{ModelDigest: "sha256:2", StartupMillis: 15000}},
 	{ToKeeper, Hello{Protocol: 1, LocalRank: 3, PID: 77, Parking: true}},
 	{ToRunner, Load{ID: 1, Model: Model{Name: "wan"}}},
@@ -81,11 +81,11 @@ func TestWireForm(t *testing.T) {
 		got.Write(line)
 	}
 	if got.String() != string(want) {
-		t.Errorf("the wire form changed; testdata/wire.txt has\n%s\nencoded is\n%s", want, got.String())
+		t.Errorf("the wire format changed; testdata/wire.txt has\n%s\nbut Encode produced\n%s", want, got.String())
 	}
 }
 
-func TestDecodeRefuses(t *testing.T) {
+func TestDecode_RejectsInvalidLines(t *testing.T) {
 	const run = `{"type":"run","gang":"a","attempt":1,"rank":0,"world":1,"peers":["h"]`
 	for _, c := range []struct {
 		to            Receiver
@@ -143,7 +143,7 @@ func TestDecodeIgnoresUnknownFields(t *testing.T) {
 func TestEncode_RejectsInvalidMessages(t *testing.T) {
 	for _, m := range []Message{
 		Cancel{},
-		Step{Attempt: seaOne, I: 1},
+		Step{Attempt: firstAttempt, I: 1},
 		Ready{ModelDigest: strings.Repeat("x", MaxLine)},
 	} {
 		if line, err := Encode(m); !errors.Is(err, ErrProtocol) {

@@ -18,10 +18,10 @@ const (
 
 // saver writes one run's shards as the keeper orders them. Orders and steps arrive on different goroutines.
 type saver struct {
-	order   Order
-	writing chan struct{} // semaphore for shard writes, shared by all runs of the runner
-	report  func(Message)
-	writes  sync.WaitGroup
+	order      Order
+	writeSlots chan struct{} // semaphore for shard writes, shared by all runs of the runner
+	report     func(Message)
+	writes     sync.WaitGroup
 
 	mu           sync.Mutex
 	completed    int             // number of completed steps
@@ -32,7 +32,7 @@ type saver struct {
 }
 
 func newSaver(order Order, writing chan struct{}, report func(Message)) *saver {
-	s := &saver{order: order, writing: writing, report: report, changed: make(chan struct{})}
+	s := &saver{order: order, writeSlots: writing, report: report, changed: make(chan struct{})}
 	if order.Resume != nil {
 		s.completed = order.Resume.Step
 	}
@@ -59,23 +59,23 @@ func (s *saver) handleOrder(order CheckpointOrder) {
 
 // Save implements Progress.
 func (s *saver) Save(ctx context.Context, step int, snapshot func() []byte) error {
-	if s.complete(step) {
+	if s.recordStep(step) {
 		select {
-		case s.writing <- struct{}{}:
+		case s.writeSlots <- struct{}{}:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 		state := snapshot()
 		s.writes.Go(func() {
-			defer func() { <-s.writing }()
+			defer func() { <-s.writeSlots }()
 			s.write(step, state)
 		})
 	}
-	return s.hold(ctx, step)
+	return s.waitWhileHeld(ctx, step)
 }
 
-// complete records that a step is complete, and reports whether a shard is due.
-func (s *saver) complete(step int) bool {
+// recordStep records that a step is complete, and reports whether a shard is due.
+func (s *saver) recordStep(step int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.completed = step
@@ -86,8 +86,8 @@ func (s *saver) complete(step int) bool {
 	return due
 }
 
-// hold waits as long as the newest order keeps the rank at this step.
-func (s *saver) hold(ctx context.Context, step int) error {
+// waitWhileHeld waits as long as the newest order keeps the rank at this step (see CheckpointOrder.Hold).
+func (s *saver) waitWhileHeld(ctx context.Context, step int) error {
 	for {
 		s.mu.Lock()
 		held := s.requested.Hold && s.requested.AtStep == step

@@ -59,111 +59,111 @@ func (r steppedRun) expectSaveReturns(t *testing.T) {
 	}
 }
 
-// begin starts the run as attempt 1 of the gang "sea".
-func (r steppedRun) begin(t *testing.T, dir string) *lane {
+// start starts the run as attempt 1 of the gang "sea".
+func (r steppedRun) start(t *testing.T, dir string) *fakeKeeper {
 	t.Helper()
-	l := openLane(t, program{run: r.run})
-	l.expect(Ready{ModelDigest: "sha256:bank"})
-	o := order("sea", 1)
+	k := connectKeeper(t, fakeProgram{run: r.run})
+	k.expect(Ready{ModelDigest: "sha256:bank"})
+	o := runOrder("sea", 1)
 	o.CheckpointDir = dir
-	l.send(o)
-	l.expect(Stage{Attempt: seaOne, Stage: StageDenoise})
-	return l
+	k.send(o)
+	k.expect(Stage{Attempt: firstAttempt, Stage: StageDenoise})
+	return k
 }
 
-// order sends a checkpoint order, and waits until the runner has handled it.
-func (l *lane) order(atStep int, hold bool) {
-	l.t.Helper()
-	l.send(CheckpointOrder{Attempt: seaOne, AtStep: atStep, Hold: hold})
-	l.sync()
+// orderCheckpoint sends a checkpoint order, and waits until the runner has handled it.
+func (k *fakeKeeper) orderCheckpoint(atStep int, hold bool) {
+	k.t.Helper()
+	k.send(CheckpointOrder{Attempt: firstAttempt, AtStep: atStep, Hold: hold})
+	k.sync()
 }
 
 // sync returns once the runner has read all earlier messages. It sends an order that the runner must refuse, because
 // another is already queued, and waits for the refusal.
-func (l *lane) sync() {
-	l.t.Helper()
-	l.probes++
-	l.send(order("announced", 1)) // accepted the first time, and stale afterwards
-	l.send(order("probe", l.probes))
-	l.expect(Failure{Attempt: Attempt{"probe", l.probes}, Error: Error{Class: ClassBusy, Retryable: true,
+func (k *fakeKeeper) sync() {
+	k.t.Helper()
+	k.probes++
+	k.send(runOrder("announced", 1)) // accepted the first time, and stale afterwards
+	k.send(runOrder("probe", k.probes))
+	k.expect(Failure{Attempt: Attempt{"probe", k.probes}, Error: Error{Class: ClassBusy, Retryable: true,
 		Message: `gang "sea" is running and gang "announced" is queued; a runner queues only one run`}})
 }
 
-func (l *lane) expectShard(step int) {
-	l.t.Helper()
-	l.conn.SetReceiveDeadline(time.Now().Add(testTimeout))
-	m, err := l.conn.Receive()
+func (k *fakeKeeper) expectShard(step int) {
+	k.t.Helper()
+	k.conn.SetReceiveDeadline(time.Now().Add(testTimeout))
+	m, err := k.conn.Receive()
 	c, is := m.(Checkpoint)
-	if err != nil || !is || c.I != step || c.Attempt != seaOne {
-		l.t.Fatalf("the runner sent %+v, %v; want the shard of step %d", m, err, step)
+	if err != nil || !is || c.I != step || c.Attempt != firstAttempt {
+		k.t.Fatalf("the runner sent %+v, %v; want the shard of step %d", m, err, step)
 	}
 	state, err := Shard{Path: c.Path, SHA256: c.SHA256, Bytes: c.Bytes}.Read()
 	if err != nil || len(state) != 1 || int(state[0]) != step {
-		l.t.Errorf("the shard of step %d holds %v, %v", step, state, err)
+		k.t.Errorf("the shard of step %d holds %v, %v", step, state, err)
 	}
 }
 
-func TestAShardIsWrittenAtTheOrderedStep(t *testing.T) {
+func TestSave_WritesShardAtOrderedStep(t *testing.T) {
 	r := newSteppedRun()
-	l := r.begin(t, t.TempDir())
-	l.order(2, false)
-	l.send(CheckpointOrder{Attempt: Attempt{"sea", 2}, AtStep: 1}) // for another attempt
-	l.sync()
+	k := r.start(t, t.TempDir())
+	k.orderCheckpoint(2, false)
+	k.send(CheckpointOrder{Attempt: Attempt{"sea", 2}, AtStep: 1}) // for another attempt
+	k.sync()
 	r.step(t, 1)
 	r.step(t, 2)
-	l.expectShard(2)
+	k.expectShard(2)
 	r.step(t, 3)
-	l.order(5, false)
-	l.order(4, false) // replaces the previous order
+	k.orderCheckpoint(5, false)
+	k.orderCheckpoint(4, false) // replaces the previous order
 	r.step(t, 4)
 	r.step(t, 5)
 	close(r.steps)
-	l.expectShard(4) // even if the run ends immediately
-	l.expect(Result{Attempt: seaOne})
+	k.expectShard(4) // even if the run ends immediately
+	k.expect(Result{Attempt: firstAttempt})
 }
 
 func TestSave_LateOrderReportsTheCompletedSteps(t *testing.T) {
 	r := newSteppedRun()
-	l := r.begin(t, t.TempDir())
+	k := r.start(t, t.TempDir())
 	r.step(t, 1)
 	r.step(t, 2)
 	for _, at := range []int{1, 2} {
-		l.send(CheckpointOrder{Attempt: seaOne, AtStep: at, Hold: true})
-		l.expect(Checkpoint{Attempt: seaOne, I: 2})
+		k.send(CheckpointOrder{Attempt: firstAttempt, AtStep: at, Hold: true})
+		k.expect(Checkpoint{Attempt: firstAttempt, I: 2})
 	}
 	r.step(t, 3) // the rank does not hold
-	l.order(4, false)
+	k.orderCheckpoint(4, false)
 	r.step(t, 4)
-	l.expectShard(4)
-	l.order(4, false) // a duplicate, which was already answered
+	k.expectShard(4)
+	k.orderCheckpoint(4, false) // a duplicate, which was already answered
 	r.step(t, 5)
 	close(r.steps)
-	l.expect(Result{Attempt: seaOne})
+	k.expect(Result{Attempt: firstAttempt})
 }
 
-func TestARankHoldsUntilANewerOrder(t *testing.T) {
+func TestSave_PausesRankUntilNewerOrder(t *testing.T) {
 	r := newSteppedRun()
-	l := r.begin(t, t.TempDir())
-	l.order(1, true)
+	k := r.start(t, t.TempDir())
+	k.orderCheckpoint(1, true)
 	r.steps <- 1
-	l.expectShard(1)
-	l.order(1, true) // a duplicate, so the rank keeps holding
+	k.expectShard(1)
+	k.orderCheckpoint(1, true) // a duplicate, so the rank keeps holding
 	select {
 	case err := <-r.saved:
 		t.Fatalf("the rank does not hold: %v", err)
 	default:
 	}
-	l.order(1, false)
+	k.orderCheckpoint(1, false)
 	r.expectSaveReturns(t)
-	l.order(2, true)
+	k.orderCheckpoint(2, true)
 	r.steps <- 2
-	l.expectShard(2)
-	l.order(3, true)
+	k.expectShard(2)
+	k.orderCheckpoint(3, true)
 	r.expectSaveReturns(t)
 	r.steps <- 3
-	l.expectShard(3)
-	l.send(Cancel{seaOne})
-	l.expect(Failure{Attempt: seaOne, Error: Error{Class: ClassCancelled, Message: ErrCancelled.Error()}})
+	k.expectShard(3)
+	k.send(Cancel{firstAttempt})
+	k.expect(Failure{Attempt: firstAttempt, Error: Error{Class: ClassCancelled, Message: ErrCancelled.Error()}})
 	if err := <-r.saved; !errors.Is(err, ErrCancelled) {
 		t.Errorf("Save returned %v", err)
 	}
@@ -176,22 +176,22 @@ func TestSave_FailedWriteDoesNotFailTheRun(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := newSteppedRun()
-	l := r.begin(t, filepath.Join(file, "no-directory"))
-	l.order(1, false)
+	k := r.start(t, filepath.Join(file, "no-directory"))
+	k.orderCheckpoint(1, false)
 	r.step(t, 1)
-	l.expect(Checkpoint{Attempt: seaOne, I: 1})
-	l.order(2, false)
+	k.expect(Checkpoint{Attempt: firstAttempt, I: 1})
+	k.orderCheckpoint(2, false)
 	r.step(t, 2)
 	close(r.steps)
-	l.expect(Checkpoint{Attempt: seaOne, I: 2})
-	l.expect(Result{Attempt: seaOne})
+	k.expect(Checkpoint{Attempt: firstAttempt, I: 2})
+	k.expect(Result{Attempt: firstAttempt})
 }
 
 // stuckDisk blocks the write of a shard until release is called, by making its .partial file a pipe without a reader.
 func stuckDisk(t *testing.T, step int) (dir string, release func()) {
 	t.Helper()
 	dir = t.TempDir()
-	o := Order{Attempt: seaOne, CheckpointDir: dir}
+	o := Order{Attempt: firstAttempt, CheckpointDir: dir}
 	pipe := o.shardPath(step) + ".partial"
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
@@ -210,17 +210,17 @@ func stuckDisk(t *testing.T, step int) (dir string, release func()) {
 func TestSave_CancelAbandonsPendingShards(t *testing.T) {
 	r := newSteppedRun()
 	dir, release := stuckDisk(t, 1)
-	l := r.begin(t, dir)
-	l.order(1, false)
+	k := r.start(t, dir)
+	k.orderCheckpoint(1, false)
 	r.step(t, 1)
-	l.send(Cancel{seaOne})
-	l.expect(Failure{Attempt: seaOne, Error: Error{Class: ClassCancelled, Message: ErrCancelled.Error()}})
+	k.send(Cancel{firstAttempt})
+	k.expect(Failure{Attempt: firstAttempt, Error: Error{Class: ClassCancelled, Message: ErrCancelled.Error()}})
 	release()
-	l.expect(Stage{Attempt: Attempt{"announced", 1}, Stage: StageDenoise})
-	l.send(Drain{})
+	k.expect(Stage{Attempt: Attempt{"announced", 1}, Stage: StageDenoise})
+	k.send(Drain{})
 	close(r.steps)
-	l.expect(Result{Attempt: Attempt{"announced", 1}})
-	if err := l.end(); err != nil {
+	k.expect(Result{Attempt: Attempt{"announced", 1}})
+	if err := k.awaitExit(); err != nil {
 		t.Error(err)
 	}
 }
@@ -228,20 +228,20 @@ func TestSave_CancelAbandonsPendingShards(t *testing.T) {
 // The run's result waits for its shards, and at most maxWriting shards are written concurrently.
 func TestSave_BlocksOnASlowDisk(t *testing.T) {
 	reports := make(chan Message, 8)
-	s := newSaver(Order{Attempt: seaOne}, make(chan struct{}, 1), func(m Message) { reports <- m })
+	s := newSaver(Order{Attempt: firstAttempt}, make(chan struct{}, 1), func(m Message) { reports <- m })
 	dir, release := stuckDisk(t, 1)
 	s.order.CheckpointDir = dir
 	state := func() []byte { return []byte{1} }
-	s.handleOrder(CheckpointOrder{Attempt: seaOne, AtStep: 1})
+	s.handleOrder(CheckpointOrder{Attempt: firstAttempt, AtStep: 1})
 	if err := s.Save(t.Context(), 1, state); err != nil {
 		t.Fatal(err)
 	}
-	s.handleOrder(CheckpointOrder{Attempt: seaOne, AtStep: 2})
+	s.handleOrder(CheckpointOrder{Attempt: firstAttempt, AtStep: 2})
 	full := errors.New("impatient")
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(full)
 	if err := s.Save(ctx, 2, state); !errors.Is(err, full) {
-		t.Errorf("with one shard being written and room for one, Save gave %v", err)
+		t.Errorf("Save with no free write slot = %v, want it to block until canceled", err)
 	}
 	done := make(chan struct{})
 	go func() {
@@ -283,6 +283,6 @@ func TestShard_ReadRejectsCorruptFiles(t *testing.T) {
 	}
 	os.Remove(c.Path)
 	if _, err := shard.Read(); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("a file that is gone: %v", err)
+		t.Errorf("Read of a missing file = %v, want ErrNotExist", err)
 	}
 }

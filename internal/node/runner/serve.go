@@ -85,12 +85,12 @@ func Serve(ctx context.Context, program Program) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	s := &server{
-		conn:     NewConn(nc, ToRunner),
-		program:  program,
-		stop:     stop,
-		inbox:    make(chan Message, inboxLength),
-		finished: make(chan Message, 1),
-		writing:  make(chan struct{}, maxWriting),
+		conn:       NewConn(nc, ToRunner),
+		program:    program,
+		stop:       stop,
+		inbox:      make(chan Message, inboxLength),
+		finished:   make(chan Message, 1),
+		writeSlots: make(chan struct{}, maxWriting),
 	}
 	s.models = acceptParking(program, s.send)
 	defer s.conn.Close()
@@ -106,9 +106,9 @@ type server struct {
 	models  *modelSet               // nil without parking
 	stop    context.CancelCauseFunc // ends Serve with a cause
 
-	inbox    chan Message
-	finished chan Message  // the current job's result or failure
-	writing  chan struct{} // semaphore with one slot per shard being written
+	inbox      chan Message
+	finished   chan Message  // the current job's result or failure
+	writeSlots chan struct{} // semaphore with one slot per shard being written
 
 	current, next *job
 	recent        []Attempt // the newest accepted orders, oldest first
@@ -162,7 +162,7 @@ func (s *server) serve(ctx context.Context, localRank int) error {
 		select {
 		case m := <-s.inbox:
 			s.handle(ctx, m)
-		case done := <-s.models.continuations():
+		case done := <-s.models.completions():
 			done()
 		case outcome := <-s.finished:
 			s.send(outcome)
@@ -217,7 +217,7 @@ func (s *server) handle(ctx context.Context, m Message) {
 }
 
 func (s *server) acceptOrder(ctx context.Context, order Order) {
-	if s.stale(order.Attempt) {
+	if s.isStale(order.Attempt) {
 		return
 	}
 	switch {
@@ -236,7 +236,7 @@ func (s *server) acceptOrder(ctx context.Context, order Order) {
 	if len(s.recent) > recentAttempts {
 		s.recent = slices.Delete(s.recent, 0, 1)
 	}
-	j := &job{saver: newSaver(order, s.writing, s.send), server: s}
+	j := &job{saver: newSaver(order, s.writeSlots, s.send), server: s}
 	if s.current != nil {
 		s.next = j
 		return
@@ -244,8 +244,8 @@ func (s *server) acceptOrder(ctx context.Context, order Order) {
 	s.start(ctx, j)
 }
 
-// stale reports whether this attempt, or a later attempt of its gang, was already accepted.
-func (s *server) stale(a Attempt) bool {
+// isStale reports whether this attempt, or a later attempt of its gang, was already accepted.
+func (s *server) isStale(a Attempt) bool {
 	return slices.ContainsFunc(s.recent, func(r Attempt) bool { return r.Gang == a.Gang && r.Number >= a.Number })
 }
 

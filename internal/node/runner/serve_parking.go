@@ -45,15 +45,15 @@ func (e *TooLargeError) Error() string {
 type modelSet struct {
 	program ParkingProgram
 	send    func(Message)
-	byID    map[int]*heldModel
-	active  *heldModel
-	digest  string // of the active model
-	// finished delivers the continuations of background work.
+	byID    map[int]*trackedModel
+	active  *trackedModel
+	digest  string // the digest of the active model
+	// finished delivers the functions to call on the server's goroutine when background work has finished.
 	finished chan func()
 }
 
-// heldModel is a model from its Load until its Evicted.
-type heldModel struct {
+// trackedModel is the state of one model, from its Load order until its Evicted report.
+type trackedModel struct {
 	id       int
 	loaded   LoadedModel // nil while it loads
 	stopLoad context.CancelFunc
@@ -66,11 +66,11 @@ func acceptParking(program Program, send func(Message)) *modelSet {
 	if !ok || os.Getenv(EnvParking) != "1" {
 		return nil
 	}
-	return &modelSet{program: p, send: send, byID: make(map[int]*heldModel), finished: make(chan func())}
+	return &modelSet{program: p, send: send, byID: make(map[int]*trackedModel), finished: make(chan func())}
 }
 
-// continuations returns the channel of finished background work. Without parking it returns nil, which blocks forever.
-func (s *modelSet) continuations() <-chan func() {
+// completions returns the channel that signals finished background work. Without parking it returns nil, which blocks forever.
+func (s *modelSet) completions() <-chan func() {
 	if s == nil {
 		return nil
 	}
@@ -106,8 +106,8 @@ func (s *modelSet) handle(ctx context.Context, order Message, running bool) erro
 	return nil
 }
 
-// background calls work in a new goroutine, and then calls done on the server's goroutine.
-func (s *modelSet) background(ctx context.Context, work, done func()) {
+// runInBackground calls work in a new goroutine, and then calls done on the server's goroutine.
+func (s *modelSet) runInBackground(ctx context.Context, work, done func()) {
 	go func() {
 		work()
 		select {
@@ -119,11 +119,11 @@ func (s *modelSet) background(ctx context.Context, work, done func()) {
 
 func (s *modelSet) load(ctx context.Context, order Load) {
 	loadCtx, stop := context.WithCancel(ctx)
-	m := &heldModel{id: order.ID, stopLoad: stop}
+	m := &trackedModel{id: order.ID, stopLoad: stop}
 	s.byID[m.id] = m
 	var loaded LoadedModel
 	var err error
-	s.background(ctx, func() { loaded, err = s.program.LoadModel(loadCtx, order) }, func() {
+	s.runInBackground(ctx, func() { loaded, err = s.program.LoadModel(loadCtx, order) }, func() {
 		stop()
 		switch {
 		case err != nil && m.evicting:
@@ -132,7 +132,7 @@ func (s *modelSet) load(ctx context.Context, order Load) {
 			delete(s.byID, m.id)
 			s.send(loadError(m.id, err))
 		case m.evicting:
-			s.background(ctx, loaded.Free, func() { s.finishEviction(m.id) })
+			s.runInBackground(ctx, loaded.Free, func() { s.finishEviction(m.id) })
 		default:
 			m.loaded = loaded
 			s.send(Loaded{ID: m.id, Bytes: loaded.Bytes()})
@@ -185,7 +185,7 @@ func (s *modelSet) evict(ctx context.Context, id int) {
 		m.stopLoad()
 	default:
 		m.evicting = true
-		s.background(ctx, m.loaded.Free, func() { s.finishEviction(id) })
+		s.runInBackground(ctx, m.loaded.Free, func() { s.finishEviction(id) })
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 
 // parkingProgram records the calls on its models. A model's name selects which call fails.
 type parkingProgram struct {
-	program
+	fakeProgram
 	mu    sync.Mutex
 	calls []string
 }
@@ -61,71 +61,71 @@ func (p *parkingProgram) expect(t *testing.T, want ...string) {
 	p.calls = nil
 }
 
-// openParkingLane returns a lane with the named models loaded as 1, 2 and so on. The first is active.
-func openParkingLane(t *testing.T, names ...string) (*lane, *parkingProgram) {
+// connectParkingKeeper returns a lane with the named models loaded as 1, 2 and so on. The first is active.
+func connectParkingKeeper(t *testing.T, names ...string) (*fakeKeeper, *parkingProgram) {
 	t.Helper()
 	t.Setenv(EnvParking, "1")
-	p := &parkingProgram{program: program{run: untilCancelled}}
-	l := openLane(t, p)
-	if !l.hello.Parking {
-		t.Fatalf("hello %+v does not accept parking", l.hello)
+	p := &parkingProgram{fakeProgram: fakeProgram{run: untilCancelled}}
+	k := connectKeeper(t, p)
+	if !k.hello.Parking {
+		t.Fatalf("hello %+v does not accept parking", k.hello)
 	}
 	for i, name := range names {
-		l.roundTrip(Load{ID: i + 1, Model: Model{Name: name}}, Loaded{ID: i + 1, Bytes: 7})
+		k.roundTrip(Load{ID: i + 1, Model: Model{Name: name}}, Loaded{ID: i + 1, Bytes: 7})
 	}
-	l.roundTrip(Wake{ID: 1}, Ready{ID: 1, ModelDigest: names[0]})
+	k.roundTrip(Wake{ID: 1}, Ready{ID: 1, ModelDigest: names[0]})
 	p.expect(t, "wake "+names[0])
-	return l, p
+	return k, p
 }
 
-func (l *lane) roundTrip(order, want Message) {
-	l.t.Helper()
-	l.send(order)
-	l.expect(want)
+func (k *fakeKeeper) roundTrip(order, want Message) {
+	k.t.Helper()
+	k.send(order)
+	k.expect(want)
 }
 
 func TestServeParking_NeedsBothSides(t *testing.T) {
-	for offer, p := range map[string]Program{"1": program{}, "": &parkingProgram{}} {
+	for offer, p := range map[string]Program{"1": fakeProgram{}, "": &parkingProgram{}} {
 		t.Setenv(EnvParking, offer)
-		l := openLane(t, p)
-		l.expect(Ready{ModelDigest: "sha256:bank"})
-		l.send(Wake{ID: 1})
-		if err := l.end(); l.hello.Parking || !errors.Is(err, ErrProtocol) {
-			t.Errorf("offer %q: hello %+v, error %v", offer, l.hello, err)
+		k := connectKeeper(t, p)
+		k.expect(Ready{ModelDigest: "sha256:bank"})
+		k.send(Wake{ID: 1})
+		if err := k.awaitExit(); k.hello.Parking || !errors.Is(err, ErrProtocol) {
+			t.Errorf("offer %q: hello %+v, error %v", offer, k.hello, err)
 		}
 	}
 }
 
 func TestServeParking_SwitchesModels(t *testing.T) {
-	l, p := openParkingLane(t, "a", "b")
-	l.roundTrip(Wake{ID: 2}, Ready{ID: 2, ModelDigest: "b"})
-	l.roundTrip(Wake{ID: 2}, Ready{ID: 2, ModelDigest: "b"})
-	l.roundTrip(Evict{ID: 2}, Evicted{ID: 2})
-	l.roundTrip(Evict{ID: 2}, Evicted{ID: 2})
-	l.roundTrip(Wake{ID: 1}, Ready{ID: 1, ModelDigest: "a"})
+	k, p := connectParkingKeeper(t, "a", "b")
+	k.roundTrip(Wake{ID: 2}, Ready{ID: 2, ModelDigest: "b"})
+	k.roundTrip(Wake{ID: 2}, Ready{ID: 2, ModelDigest: "b"})
+	k.roundTrip(Evict{ID: 2}, Evicted{ID: 2})
+	k.roundTrip(Evict{ID: 2}, Evicted{ID: 2})
+	k.roundTrip(Wake{ID: 1}, Ready{ID: 1, ModelDigest: "a"})
 	p.expect(t, "park a", "wake b", "free b", "wake a")
 }
 
 func TestServeParking_LoadsAndEvictsDuringARun(t *testing.T) {
-	l, p := openParkingLane(t, "a", "b")
-	l.roundTrip(order("sea", 1), Stage{Attempt: seaOne, Stage: StageDenoise})
-	l.send(Load{ID: 3, Model: Model{Name: "slow"}, Background: true})
-	l.send(Load{ID: 4, Model: Model{Name: "stubborn"}, Background: true})
-	l.roundTrip(Load{ID: 5, Model: Model{Name: "c"}, Background: true}, Loaded{ID: 5, Bytes: 7})
-	l.roundTrip(Evict{ID: 2}, Evicted{ID: 2})
-	l.roundTrip(Cancel{seaOne}, Failure{Attempt: seaOne, Error: Error{Class: ClassCancelled, Message: ErrCancelled.Error()}})
-	l.roundTrip(Evict{ID: 3}, Evicted{ID: 3})
-	l.roundTrip(Evict{ID: 4}, Evicted{ID: 4})
+	k, p := connectParkingKeeper(t, "a", "b")
+	k.roundTrip(runOrder("sea", 1), Stage{Attempt: firstAttempt, Stage: StageDenoise})
+	k.send(Load{ID: 3, Model: Model{Name: "slow"}, Background: true})
+	k.send(Load{ID: 4, Model: Model{Name: "stubborn"}, Background: true})
+	k.roundTrip(Load{ID: 5, Model: Model{Name: "c"}, Background: true}, Loaded{ID: 5, Bytes: 7})
+	k.roundTrip(Evict{ID: 2}, Evicted{ID: 2})
+	k.roundTrip(Cancel{firstAttempt}, Failure{Attempt: firstAttempt, Error: Error{Class: ClassCancelled, Message: ErrCancelled.Error()}})
+	k.roundTrip(Evict{ID: 3}, Evicted{ID: 3})
+	k.roundTrip(Evict{ID: 4}, Evicted{ID: 4})
 	p.expect(t, "free b", "free stubborn")
 }
 
 func TestServeParking_FailedLoadKeepsTheActiveModel(t *testing.T) {
-	l, p := openParkingLane(t, "a")
-	l.roundTrip(Load{ID: 2, Model: Model{Name: "huge"}},
+	k, p := connectParkingKeeper(t, "a")
+	k.roundTrip(Load{ID: 2, Model: Model{Name: "huge"}},
 		ModelError{ID: 2, Class: ClassTooLarge, Message: "measure: the model needs 99 bytes of host RAM", Bytes: 99})
-	l.roundTrip(Load{ID: 3, Model: Model{Name: "missing"}}, ModelError{ID: 3, Class: ClassBadModel, Message: "no such model"})
-	l.roundTrip(Evict{ID: 3}, Evicted{ID: 3})
-	l.roundTrip(order("sea", 1), Stage{Attempt: seaOne, Stage: StageDenoise})
+	k.roundTrip(Load{ID: 3, Model: Model{Name: "missing"}}, ModelError{ID: 3, Class: ClassBadModel, Message: "no such model"})
+	k.roundTrip(Evict{ID: 3}, Evicted{ID: 3})
+	k.roundTrip(runOrder("sea", 1), Stage{Attempt: firstAttempt, Stage: StageDenoise})
 	p.expect(t)
 }
 
@@ -135,19 +135,19 @@ func TestServeParking_FailedWakeLeavesNoActiveModel(t *testing.T) {
 		"park the active model: injected": {"no-park", "b"},
 		"model 2 is not loaded":           {"a"},
 	} {
-		l, _ := openParkingLane(t, names...)
-		l.roundTrip(Wake{ID: 2}, ModelError{ID: 2, Class: ClassWake, Message: message})
-		l.roundTrip(order("sea", 1), Failure{Attempt: seaOne, Error: Error{Class: ClassLoad, Retryable: true, Message: "no model is active"}})
-		l.roundTrip(Wake{ID: 1}, Ready{ID: 1, ModelDigest: names[0]})
+		k, _ := connectParkingKeeper(t, names...)
+		k.roundTrip(Wake{ID: 2}, ModelError{ID: 2, Class: ClassWake, Message: message})
+		k.roundTrip(runOrder("sea", 1), Failure{Attempt: firstAttempt, Error: Error{Class: ClassLoad, Retryable: true, Message: "no model is active"}})
+		k.roundTrip(Wake{ID: 1}, Ready{ID: 1, ModelDigest: names[0]})
 	}
 }
 
 func TestServeParking_EndsOnAnIllegalOrder(t *testing.T) {
 	for _, illegal := range []Message{Wake{ID: 2}, Evict{ID: 1}, Load{ID: 2}} {
-		l, p := openParkingLane(t, "a", "b")
-		l.roundTrip(order("sea", 1), Stage{Attempt: seaOne, Stage: StageDenoise})
-		l.send(illegal)
-		if err := l.end(); !errors.Is(err, ErrProtocol) {
+		k, p := connectParkingKeeper(t, "a", "b")
+		k.roundTrip(runOrder("sea", 1), Stage{Attempt: firstAttempt, Stage: StageDenoise})
+		k.send(illegal)
+		if err := k.awaitExit(); !errors.Is(err, ErrProtocol) {
 			t.Errorf("%s: %v", illegal.Type(), err)
 		}
 		p.expect(t)

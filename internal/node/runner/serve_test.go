@@ -14,25 +14,25 @@ import (
 
 const testTimeout = 5 * time.Second
 
-// program is a Program whose Load and Run the test supplies.
-type program struct {
+// fakeProgram is a Program whose Load and Run the test supplies.
+type fakeProgram struct {
 	load func(ctx context.Context) (string, error)
 	run  func(ctx context.Context, order Order, progress Progress) (Result, error)
 }
 
-func (p program) Load(ctx context.Context) (string, error) {
+func (p fakeProgram) Load(ctx context.Context) (string, error) {
 	if p.load == nil {
 		return "sha256:bank", nil
 	}
 	return p.load(ctx)
 }
 
-func (p program) Run(ctx context.Context, order Order, progress Progress) (Result, error) {
+func (p fakeProgram) Run(ctx context.Context, order Order, progress Progress) (Result, error) {
 	return p.run(ctx, order, progress)
 }
 
-// lane is a keeper's end of a socket that a Serve is connected to.
-type lane struct {
+// fakeKeeper is the keeper's end of a socket to which Serve is connected.
+type fakeKeeper struct {
 	t     *testing.T
 	conn  *Conn
 	hello Hello
@@ -41,7 +41,7 @@ type lane struct {
 	probes int
 }
 
-func openLane(t *testing.T, p Program) *lane {
+func connectKeeper(t *testing.T, p Program) *fakeKeeper {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "rank.sock")
 	listener, err := Listen(path)
@@ -51,48 +51,48 @@ func openLane(t *testing.T, p Program) *lane {
 	t.Cleanup(func() { listener.Close() })
 	t.Setenv(EnvSocket, path)
 	t.Setenv("LOCAL_RANK", "3")
-	l := &lane{t: t, ended: make(chan error, 1)}
+	k := &fakeKeeper{t: t, ended: make(chan error, 1)}
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	go func() { l.ended <- Serve(t.Context(), p) }()
-	l.conn, l.hello, err = listener.Accept(ctx)
+	go func() { k.ended <- Serve(t.Context(), p) }()
+	k.conn, k.hello, err = listener.Accept(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { l.conn.Close() })
-	return l
+	t.Cleanup(func() { k.conn.Close() })
+	return k
 }
 
-func (l *lane) send(m Message) {
-	l.t.Helper()
-	if err := l.conn.Send(m); err != nil {
-		l.t.Fatal(err)
+func (k *fakeKeeper) send(m Message) {
+	k.t.Helper()
+	if err := k.conn.Send(m); err != nil {
+		k.t.Fatal(err)
 	}
 }
 
-func (l *lane) expect(want Message) {
-	l.t.Helper()
-	if err := l.conn.SetReceiveDeadline(time.Now().Add(testTimeout)); err != nil {
-		l.t.Fatal(err)
+func (k *fakeKeeper) expect(want Message) {
+	k.t.Helper()
+	if err := k.conn.SetReceiveDeadline(time.Now().Add(testTimeout)); err != nil {
+		k.t.Fatal(err)
 	}
-	got, err := l.conn.Receive()
+	got, err := k.conn.Receive()
 	if err != nil || got != want {
-		l.t.Fatalf("the runner sent %+v, %v; want %+v", got, err, want)
+		k.t.Fatalf("the runner sent %+v, %v; want %+v", got, err, want)
 	}
 }
 
-func (l *lane) end() error {
-	l.t.Helper()
+func (k *fakeKeeper) awaitExit() error {
+	k.t.Helper()
 	select {
-	case err := <-l.ended:
+	case err := <-k.ended:
 		return err
 	case <-time.After(testTimeout):
-		l.t.Fatal("Serve does not return")
+		k.t.Fatal("Serve does not return")
 		return nil
 	}
 }
 
-func order(gang string, attempt int) Order {
+func runOrder(gang string, attempt int) Order {
 	return Order{Attempt: Attempt{gang, attempt}, World: 1, Peers: []string{"localhost"}}
 }
 
@@ -103,88 +103,88 @@ func untilCancelled(ctx context.Context, _ Order, progress Progress) (Result, er
 }
 
 func TestServe_RunsOrdersSequentially(t *testing.T) {
-	l := openLane(t, program{run: func(_ context.Context, o Order, progress Progress) (Result, error) {
+	k := connectKeeper(t, fakeProgram{run: func(_ context.Context, o Order, progress Progress) (Result, error) {
 		progress.Stage(StageDenoise)
 		progress.Step(Step{I: 1, N: 1, CRC: 7, Finite: true})
 		return Result{Path: "/out/" + o.Gang}, nil
 	}})
-	if want := (Hello{Protocol: 1, LocalRank: 3, PID: os.Getpid()}); l.hello != want {
-		t.Errorf("hello %+v, want %+v", l.hello, want)
+	if want := (Hello{Protocol: 1, LocalRank: 3, PID: os.Getpid()}); k.hello != want {
+		t.Errorf("hello %+v, want %+v", k.hello, want)
 	}
-	l.expect(Ready{ModelDigest: "sha256:bank"})
+	k.expect(Ready{ModelDigest: "sha256:bank"})
 	for _, a := range []Attempt{{"sea", 1}, {"sea", 2}, {"sky", 1}} {
-		l.send(order(a.Gang, a.Number))
-		l.expect(Stage{Attempt: a, Stage: StageDenoise})
-		l.expect(Step{Attempt: a, I: 1, N: 1, CRC: 7, Finite: true})
-		l.expect(Result{Attempt: a, Path: "/out/" + a.Gang})
+		k.send(runOrder(a.Gang, a.Number))
+		k.expect(Stage{Attempt: a, Stage: StageDenoise})
+		k.expect(Step{Attempt: a, I: 1, N: 1, CRC: 7, Finite: true})
+		k.expect(Result{Attempt: a, Path: "/out/" + a.Gang})
 	}
-	l.send(Drain{})
-	if err := l.end(); err != nil {
+	k.send(Drain{})
+	if err := k.awaitExit(); err != nil {
 		t.Errorf("Serve after a drain: %v", err)
 	}
 }
 
-func TestStaleOrdersAndCancelsAreIgnored(t *testing.T) {
-	l := openLane(t, program{run: untilCancelled})
-	l.expect(Ready{ModelDigest: "sha256:bank"})
-	l.send(Cancel{Attempt{"sea", 1}}) // arrives before any run, and must not cancel the next one
-	l.send(order("sea", 2))
-	l.expect(Stage{Attempt: Attempt{"sea", 2}, Stage: StageDenoise})
-	l.send(order("sea", 2))           // a duplicate
-	l.send(order("sea", 1))           // an older attempt
-	l.send(Cancel{Attempt{"sea", 1}}) // for the previous attempt
-	l.send(Cancel{Attempt{"sky", 2}}) // for another gang
-	l.send(Cancel{Attempt{"sea", 2}})
-	l.expect(Failure{Attempt: Attempt{"sea", 2}, Error: Error{Class: ClassCancelled, Message: ErrCancelled.Error()}})
-	l.send(order("sea", 2)) // already ended
-	l.send(Drain{})
-	if err := l.end(); err != nil {
+func TestServe_IgnoresStaleOrdersAndCancels(t *testing.T) {
+	k := connectKeeper(t, fakeProgram{run: untilCancelled})
+	k.expect(Ready{ModelDigest: "sha256:bank"})
+	k.send(Cancel{Attempt{"sea", 1}}) // arrives before any run, and must not cancel the next one
+	k.send(runOrder("sea", 2))
+	k.expect(Stage{Attempt: Attempt{"sea", 2}, Stage: StageDenoise})
+	k.send(runOrder("sea", 2))        // a duplicate
+	k.send(runOrder("sea", 1))        // an older attempt
+	k.send(Cancel{Attempt{"sea", 1}}) // for the previous attempt
+	k.send(Cancel{Attempt{"sky", 2}}) // for another gang
+	k.send(Cancel{Attempt{"sea", 2}})
+	k.expect(Failure{Attempt: Attempt{"sea", 2}, Error: Error{Class: ClassCancelled, Message: ErrCancelled.Error()}})
+	k.send(runOrder("sea", 2)) // already ended
+	k.send(Drain{})
+	if err := k.awaitExit(); err != nil {
 		t.Errorf("Serve after a drain: %v", err)
 	}
-	if m, err := l.conn.Receive(); !errors.Is(err, io.EOF) {
-		t.Errorf("after the end came %+v, %v", m, err)
+	if m, err := k.conn.Receive(); !errors.Is(err, io.EOF) {
+		t.Errorf("Receive after Serve returned = %+v, %v; want EOF", m, err)
 	}
 }
 
 func TestServe_QueuesOneOrderDuringARun(t *testing.T) {
-	l := openLane(t, program{run: untilCancelled})
-	l.expect(Ready{ModelDigest: "sha256:bank"})
+	k := connectKeeper(t, fakeProgram{run: untilCancelled})
+	k.expect(Ready{ModelDigest: "sha256:bank"})
 	cancelled := Error{Class: ClassCancelled, Message: ErrCancelled.Error()}
 
-	l.send(order("a", 1))
-	l.expect(Stage{Attempt: Attempt{"a", 1}, Stage: StageDenoise})
-	l.send(order("b", 1))
-	l.send(order("c", 1))
-	l.expect(Failure{Attempt: Attempt{"c", 1}, Error: Error{Class: ClassBusy, Retryable: true,
+	k.send(runOrder("a", 1))
+	k.expect(Stage{Attempt: Attempt{"a", 1}, Stage: StageDenoise})
+	k.send(runOrder("b", 1))
+	k.send(runOrder("c", 1))
+	k.expect(Failure{Attempt: Attempt{"c", 1}, Error: Error{Class: ClassBusy, Retryable: true,
 		Message: `gang "a" is running and gang "b" is queued; a runner queues only one run`}})
-	l.send(Cancel{Attempt{"a", 1}})
-	l.expect(Failure{Attempt: Attempt{"a", 1}, Error: cancelled})
-	l.expect(Stage{Attempt: Attempt{"b", 1}, Stage: StageDenoise})
+	k.send(Cancel{Attempt{"a", 1}})
+	k.expect(Failure{Attempt: Attempt{"a", 1}, Error: cancelled})
+	k.expect(Stage{Attempt: Attempt{"b", 1}, Stage: StageDenoise})
 
-	l.send(order("d", 1))
-	l.send(Cancel{Attempt{"d", 1}}) // never started
-	l.expect(Failure{Attempt: Attempt{"d", 1}, Error: cancelled})
-	l.send(order("e", 1))
-	l.send(Drain{})
-	l.expect(Failure{Attempt: Attempt{"e", 1}, Error: Error{Class: ClassDraining, Retryable: true, Message: "the runner is draining"}})
-	l.send(order("f", 1))
-	l.expect(Failure{Attempt: Attempt{"f", 1}, Error: Error{Class: ClassDraining, Retryable: true, Message: "the runner is draining"}})
-	l.send(Cancel{Attempt{"b", 1}})
-	l.expect(Failure{Attempt: Attempt{"b", 1}, Error: cancelled})
-	if err := l.end(); err != nil {
+	k.send(runOrder("d", 1))
+	k.send(Cancel{Attempt{"d", 1}}) // never started
+	k.expect(Failure{Attempt: Attempt{"d", 1}, Error: cancelled})
+	k.send(runOrder("e", 1))
+	k.send(Drain{})
+	k.expect(Failure{Attempt: Attempt{"e", 1}, Error: Error{Class: ClassDraining, Retryable: true, Message: "the runner is draining"}})
+	k.send(runOrder("f", 1))
+	k.expect(Failure{Attempt: Attempt{"f", 1}, Error: Error{Class: ClassDraining, Retryable: true, Message: "the runner is draining"}})
+	k.send(Cancel{Attempt{"b", 1}})
+	k.expect(Failure{Attempt: Attempt{"b", 1}, Error: cancelled})
+	if err := k.awaitExit(); err != nil {
 		t.Errorf("Serve after a drain: %v", err)
 	}
 }
 
 func TestServe_SendsWarnings(t *testing.T) {
-	l := openLane(t, program{run: func(_ context.Context, _ Order, progress Progress) (Result, error) {
+	k := connectKeeper(t, fakeProgram{run: func(_ context.Context, _ Order, progress Progress) (Result, error) {
 		progress.Warn(ClassInputIgnored, "The seed has no effect.")
 		return Result{}, nil
 	}})
-	l.expect(Ready{ModelDigest: "sha256:bank"})
-	l.send(order("sea", 1))
-	l.expect(Warning{Attempt: seaOne, Class: ClassInputIgnored, Message: "The seed has no effect."})
-	l.expect(Result{Attempt: seaOne})
+	k.expect(Ready{ModelDigest: "sha256:bank"})
+	k.send(runOrder("sea", 1))
+	k.expect(Warning{Attempt: firstAttempt, Class: ClassInputIgnored, Message: "The seed has no effect."})
+	k.expect(Result{Attempt: firstAttempt})
 }
 
 func TestServe_ClassifiesErrors(t *testing.T) {
@@ -197,25 +197,25 @@ func TestServe_ClassifiesErrors(t *testing.T) {
 		{errors.New("index out of range"), Error{Class: ClassInternal, Message: "index out of range"}},
 		{errors.New(strings.Repeat("\x01", 2*MaxLine)), Error{Class: ClassInternal, Message: strings.Repeat("\x01", 16<<10) + " [cut]"}},
 	} {
-		l := openLane(t, program{run: func(context.Context, Order, Progress) (Result, error) { return Result{}, c.err }})
-		l.expect(Ready{ModelDigest: "sha256:bank"})
-		l.send(order("sea", 1))
-		l.expect(Failure{Attempt: seaOne, Error: c.want})
+		k := connectKeeper(t, fakeProgram{run: func(context.Context, Order, Progress) (Result, error) { return Result{}, c.err }})
+		k.expect(Ready{ModelDigest: "sha256:bank"})
+		k.send(runOrder("sea", 1))
+		k.expect(Failure{Attempt: firstAttempt, Error: c.want})
 	}
 }
 
-func TestALostKeeperEndsTheRun(t *testing.T) {
+func TestServe_EndsRunWhenKeeperDisconnects(t *testing.T) {
 	cause := make(chan error, 1)
-	l := openLane(t, program{run: func(ctx context.Context, o Order, progress Progress) (Result, error) {
+	k := connectKeeper(t, fakeProgram{run: func(ctx context.Context, o Order, progress Progress) (Result, error) {
 		_, err := untilCancelled(ctx, o, progress)
 		cause <- context.Cause(ctx)
 		return Result{}, err
 	}})
-	l.expect(Ready{ModelDigest: "sha256:bank"})
-	l.send(order("sea", 1))
-	l.expect(Stage{Attempt: seaOne, Stage: StageDenoise})
-	l.conn.Close()
-	if err := l.end(); !errors.Is(err, io.EOF) {
+	k.expect(Ready{ModelDigest: "sha256:bank"})
+	k.send(runOrder("sea", 1))
+	k.expect(Stage{Attempt: firstAttempt, Stage: StageDenoise})
+	k.conn.Close()
+	if err := k.awaitExit(); !errors.Is(err, io.EOF) {
 		t.Errorf("Serve returned %v", err)
 	}
 	if err := <-cause; !errors.Is(err, io.EOF) || errors.Is(err, ErrCancelled) {
@@ -224,32 +224,32 @@ func TestALostKeeperEndsTheRun(t *testing.T) {
 }
 
 func TestServe_ExitsOnAProtocolViolation(t *testing.T) {
-	l := openLane(t, program{run: untilCancelled})
-	l.expect(Ready{ModelDigest: "sha256:bank"})
-	if _, err := l.conn.nc.Write([]byte(`{"type":"explode"}` + "\n")); err != nil {
+	k := connectKeeper(t, fakeProgram{run: untilCancelled})
+	k.expect(Ready{ModelDigest: "sha256:bank"})
+	if _, err := k.conn.nc.Write([]byte(`{"type":"explode"}` + "\n")); err != nil {
 		t.Fatal(err)
 	}
-	if err := l.end(); !errors.Is(err, ErrProtocol) || !strings.Contains(err.Error(), `"explode"`) {
+	if err := k.awaitExit(); !errors.Is(err, ErrProtocol) || !strings.Contains(err.Error(), `"explode"`) {
 		t.Errorf("Serve returned %v", err)
 	}
 }
 
-func TestALoadThatFailsIsReported(t *testing.T) {
-	l := openLane(t, program{load: func(context.Context) (string, error) { return "", errors.New("no weights in /models") }})
-	l.expect(Failure{Error: Error{Class: ClassLoad, Message: "no weights in /models"}})
-	if err := l.end(); err == nil || !strings.Contains(err.Error(), "no weights in /models") {
+func TestServe_ReportsFailedLoad(t *testing.T) {
+	k := connectKeeper(t, fakeProgram{load: func(context.Context) (string, error) { return "", errors.New("no weights in /models") }})
+	k.expect(Failure{Error: Error{Class: ClassLoad, Message: "no weights in /models"}})
+	if err := k.awaitExit(); err == nil || !strings.Contains(err.Error(), "no weights in /models") {
 		t.Errorf("Serve returned %v", err)
 	}
 }
 
-func TestServeOutsideALane(t *testing.T) {
+func TestServe_FailsWithoutKeeper(t *testing.T) {
 	t.Setenv(EnvSocket, "")
-	if err := Serve(t.Context(), program{}); !errors.Is(err, ErrNoSocket) {
-		t.Errorf("without a socket: %v", err)
+	if err := Serve(t.Context(), fakeProgram{}); !errors.Is(err, ErrNoSocket) {
+		t.Errorf("Serve without a socket = %v, want ErrNoSocket", err)
 	}
 	t.Setenv(EnvSocket, filepath.Join(t.TempDir(), "nobody.sock"))
-	if err := Serve(t.Context(), program{}); err == nil || !strings.Contains(err.Error(), EnvSocket) {
-		t.Errorf("with nobody listening: %v", err)
+	if err := Serve(t.Context(), fakeProgram{}); err == nil || !strings.Contains(err.Error(), EnvSocket) {
+		t.Errorf("Serve without a listening keeper = %v, want an error that names the variable", err)
 	}
 }
 
@@ -264,7 +264,7 @@ func TestListen(t *testing.T) {
 	dead.Close()
 	live, err := Listen(stale)
 	if err != nil {
-		t.Fatalf("over a dead keeper's socket: %v", err)
+		t.Fatalf("Listen did not replace a dead keeper's socket: %v", err)
 	}
 	defer live.Close()
 	if info, err := os.Stat(stale); err != nil || info.Mode().Perm() != 0o600 {
@@ -279,13 +279,13 @@ func TestListen(t *testing.T) {
 		file:  "not a socket",
 		filepath.Join(dir, strings.Repeat("d", 120)): " 107:",
 	} {
-		if l, err := Listen(path); err == nil || !strings.Contains(err.Error(), wantErr) {
-			t.Errorf("Listen(%s) gave %v, %v; want an error with %q", path, l, err, wantErr)
+		if k, err := Listen(path); err == nil || !strings.Contains(err.Error(), wantErr) {
+			t.Errorf("Listen(%s) gave %v, %v; want an error with %q", path, k, err, wantErr)
 		}
 	}
 }
 
-func TestAcceptRefuses(t *testing.T) {
+func TestAccept_RejectsInvalidHello(t *testing.T) {
 	for _, c := range []struct{ line, wantErr string }{
 		{`{"type":"ready"}`, `the first message is "ready"`},
 		{`{"type":"hello","protocol":2}`, `version 2`},
@@ -311,7 +311,7 @@ func TestAcceptRefuses(t *testing.T) {
 	}
 }
 
-func TestAcceptEndsWithItsContext(t *testing.T) {
+func TestAccept_ReturnsWhenContextEnds(t *testing.T) {
 	listener, err := Listen(filepath.Join(t.TempDir(), "rank.sock"))
 	if err != nil {
 		t.Fatal(err)
@@ -325,7 +325,7 @@ func TestAcceptEndsWithItsContext(t *testing.T) {
 	}
 }
 
-func TestReceiveRefusesAnEndlessLine(t *testing.T) {
+func TestReceive_RejectsOversizedLine(t *testing.T) {
 	near, far := net.Pipe()
 	conn := NewConn(near, ToKeeper)
 	defer conn.Close()
@@ -359,7 +359,7 @@ func TestCloseFlushes(t *testing.T) {
 	defer receiver.Close()
 	const n = 40
 	for i := range n {
-		if err := sender.Send(Step{Attempt: seaOne, I: i + 1, N: n}); err != nil {
+		if err := sender.Send(Step{Attempt: firstAttempt, I: i + 1, N: n}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -371,7 +371,7 @@ func TestCloseFlushes(t *testing.T) {
 		}
 	}
 	if _, err := receiver.Receive(); !errors.Is(err, io.EOF) {
-		t.Errorf("after the last message: %v", err)
+		t.Errorf("Receive after the last message = %v, want EOF", err)
 	}
 	if err := <-closed; err != nil {
 		t.Errorf("Close: %v", err)

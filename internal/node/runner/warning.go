@@ -4,7 +4,7 @@ package runner
 // is not configured to act on.
 type Warning struct {
 	Attempt
-	Class   string `json:"class"` // as in Error
+	Class   string `json:"class"` // has the same meaning as Error.Class
 	Message string `json:"message"`
 	// Rank is the global rank that is suspected, if it is not the one that reports.
 	Rank *int `json:"rank,omitempty"`

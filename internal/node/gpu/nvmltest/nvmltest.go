@@ -41,26 +41,26 @@ func Run(t *testing.T, body func(*Driver)) {
 		return
 	}
 	t.Parallel()
-	if output := rerun(t, "-test.run="+only(t)); !strings.Contains(output, "--- PASS: "+t.Name()) {
+	if output := rerun(t, "-test.run="+runPattern(t)); !strings.Contains(output, "--- PASS: "+t.Name()) {
 		t.Errorf("the test did not pass with the stand-in library:\n%s", output)
 	}
 }
 
-// RunBenchmark is Run for a benchmark, whose body runs once. It logs the result.
+// RunBenchmark is like Run, but runs the body of a benchmark once. It logs the result.
 func RunBenchmark(b *testing.B, body func(*Driver)) {
 	b.Helper()
 	if dir := os.Getenv(dirVariable); dir != "" {
 		body(&Driver{tb: b, dir: dir})
 		return
 	}
-	b.Log(rerun(b, "-test.run=^$", "-test.benchtime=1x", "-test.bench="+only(b)))
+	b.Log(rerun(b, "-test.run=^$", "-test.benchtime=1x", "-test.bench="+runPattern(b)))
 }
 
-func only(tb testing.TB) string { return "^" + regexp.QuoteMeta(tb.Name()) + "$" }
+func runPattern(tb testing.TB) string { return "^" + regexp.QuoteMeta(tb.Name()) + "$" }
 
-// failed reports whether a child process failed. It returns false if the exit status is unknown because another
-// test's process.Spawner, which reaps every child, took it. Run still detects a failure from the child's output.
-func failed(err error) bool { return err != nil && !errors.Is(err, syscall.ECHILD) }
+// childFailed reports whether a child process failed. Another test's process.Spawner reaps every child, and may take
+// the exit status first. childFailed then returns false, but Run still detects a failure from the child's output.
+func childFailed(err error) bool { return err != nil && !errors.Is(err, syscall.ECHILD) }
 
 // rerun starts the test binary with the stand-in, and returns its output.
 func rerun(tb testing.TB, args ...string) string {
@@ -69,7 +69,7 @@ func rerun(tb testing.TB, args ...string) string {
 	child := exec.CommandContext(tb.Context(), os.Args[0], append(args, "-test.v", "-test.timeout=5m")...)
 	child.Env = append(os.Environ(), driver.Env()...)
 	output, err := child.CombinedOutput()
-	if failed(err) {
+	if childFailed(err) {
 		tb.Fatalf("with the stand-in library: %v\n%s", err, output)
 	}
 	return string(output)
@@ -79,14 +79,14 @@ func rerun(tb testing.TB, args ...string) string {
 func Install(tb testing.TB, dir string) *Driver {
 	tb.Helper()
 	module, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "github.com/NVIDIA/go-nvml").Output()
-	if failed(err) {
+	if childFailed(err) {
 		tb.Fatalf("find go-nvml's nvml.h: %v", err)
 	}
 	cc := append(strings.Fields(cmp.Or(os.Getenv("CC"), "cc")), "-shared", "-fPIC", "-Wall", "-Werror", "-Wno-deprecated-declarations",
 		"-I", filepath.Join(strings.TrimSpace(string(module)), "pkg", "nvml"), "-o", filepath.Join(dir, "libnvidia-ml.so.1"), "-x", "c", "-")
 	compile := exec.Command(cc[0], cc[1:]...)
 	compile.Stdin = bytes.NewReader(source)
-	if output, err := compile.CombinedOutput(); failed(err) {
+	if output, err := compile.CombinedOutput(); childFailed(err) {
 		tb.Fatalf("compile the stand-in for libnvidia-ml (install a C compiler, or set CC): %v\n%s", err, output)
 	}
 	return &Driver{tb: tb, dir: dir}
