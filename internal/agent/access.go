@@ -19,8 +19,9 @@ func accessOf(cfg *config.Agent) doctor.Access {
 	return access
 }
 
-// admitsOthers reports whether an agent is reachable from other hosts, or accepts Nomad ACL tokens.
-func admitsOthers(cfg *config.Agent) bool {
+// isShared reports whether others besides this host's operator can reach the agent. That is so if it listens on a
+// network address, or accepts Nomad ACL tokens.
+func isShared(cfg *config.Agent) bool {
 	setting, _ := cfg.NetworkAddress()
 	return setting != "" || len(cfg.NomadLogin.Mappings) > 0
 }

@@ -46,7 +46,7 @@ func TestAccess_Warnings(t *testing.T) {
 			}
 		}
 		if len(got) != len(c.want) {
-			t.Errorf("%s: %s", name, fmt.Sprint(got))
+			t.Errorf("%s: wrong number of warnings: %s", name, fmt.Sprint(got))
 		}
 	}
 }

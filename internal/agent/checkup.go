@@ -51,26 +51,26 @@ type checkup struct {
 	nomad  *nomad.Client
 	blobs  *blob.Store // nil if the store cannot be opened
 	facts  doctor.Facts
-	// private means that only operators on this host can submit gangs, as on a development cluster. Tenant limits are
-	// then unnecessary.
-	private bool
+	// operatorsOnly means that only operators on this host can submit gangs, as on a development cluster. Tenant
+	// limits are then unnecessary.
+	operatorsOnly bool
 	// liveLanes are the lanes that run on the nodes of the configured pool.
 	liveLanes []gang.LaneID
 	templates map[string]doctor.TemplateAccess
 	anonymous doctor.Anonymous
-	// publicBlobDir is the store's directory if every user can enter it.
+	// publicBlobDir is the directory of a file:// blob store that every local user can enter. Otherwise it is empty.
 	publicBlobDir string
-	// skipped are warnings about checks that could not be completed.
-	skipped []client.Finding
+	// skippedChecks are warnings about checks that could not be completed.
+	skippedChecks []client.Finding
 	// leftovers are warnings about stopped jobs that Nomad will not collect.
 	leftovers    []client.Finding
 	leftoversErr error
 
-	// video is nil without the video service.
-	video      func(context.Context, video.ID) (video.View, error)
-	decoders   []link.Decoder
-	validation video.ValidationStatus
-	classifier []client.Finding
+	// getVideo looks up a video. It is nil without the video service.
+	getVideo           func(context.Context, video.ID) (video.View, error)
+	decoders           []link.Decoder
+	validation         video.ValidationStatus
+	classifierFindings []client.Finding
 	// modelFindings and modelWarnings are about the GPU counts of video models.
 	modelFindings, modelWarnings []client.Finding
 }
@@ -88,24 +88,25 @@ func (c *checkup) run(ctx context.Context, version string, fix bool) (client.Rep
 		}
 	}
 	c.facts.Blob.URL = cfg.Blob.Redacted()
-	decoder := make(chan error, 1)
+	selfTestResult := make(chan error, 1)
 	if cfg.Videos != nil {
-		go func() { decoder <- media.SelfTest(ctx) }()
+		go func() { selfTestResult <- media.SelfTest(ctx) }()
 	}
 	c.gatherFacts(ctx)
 	report := client.Report{Findings: doctor.Examine(c.facts)}
-	if !c.private {
+	if !c.operatorsOnly {
 		report.Warnings = accessOf(cfg).Warnings()
 	}
 	isolation := doctor.Isolation{Templates: c.templates, Nodes: c.facts.Nomad.Nodes, PublicBlobDir: c.publicBlobDir}
-	report.Warnings = slices.Concat(c.skipped, c.anonymous.Warnings(), report.Warnings, isolation.Warnings(), moderationWarnings(cfg.Videos))
-	report.Findings = append(report.Findings, slices.Concat(isolation.Findings(), checkModeration(cfg.Videos), c.classifier)...)
+	report.Warnings = slices.Concat(c.skippedChecks, c.anonymous.Warnings(), report.Warnings, isolation.Warnings(), moderationWarnings(cfg.Videos))
+	report.Findings = append(report.Findings, slices.Concat(isolation.Findings(), checkModeration(cfg.Videos), c.classifierFindings)...)
 	report.Findings = append(report.Findings, doctor.RemovedDriverSettings(c.facts.Nomad.Nodes)...)
-	if len(c.classifier) > 0 {
+	if len(c.classifierFindings) > 0 {
 		c.validation.Outage = video.Outage{} // the classifier finding already names the outage's cause
 	}
 	if cfg.Videos != nil {
-		checkValidation(&report, <-decoder, c.decoders, c.validation)
+		selfTestErr := <-selfTestResult
+		checkValidation(&report, selfTestErr, c.decoders, c.validation)
 	}
 	report.Findings = append(report.Findings, c.modelFindings...)
 	report.Warnings = append(report.Warnings, c.modelWarnings...)
@@ -123,12 +124,12 @@ func (c *checkup) run(ctx context.Context, version string, fix bool) (client.Rep
 	return report, ctx.Err()
 }
 
-// checkUp implements api.Doctor.
-func (a *agent) checkUp(ctx context.Context, fix bool) (client.Report, error) {
+// runDoctor implements api.Doctor.
+func (a *agent) runDoctor(ctx context.Context, fix bool) (client.Report, error) {
 	c := &checkup{cfg: a.reloader.config().Agent, loop: a.loop, consul: a.store, nomad: a.nomad.Uncached(), blobs: a.blobs}
-	c.private = a.guards.gate != nil && !a.guards.gate.AdmitsTenants() && !admitsOthers(c.cfg)
+	c.operatorsOnly = a.guards.gate != nil && !a.guards.gate.AdmitsTenants() && !isShared(c.cfg)
 	if a.videos != nil {
-		c.video = a.videos.Video
+		c.getVideo = a.videos.Video
 		c.decoders = a.link.Decoders()
 		c.validation = a.videos.Validation()
 	}
@@ -137,12 +138,13 @@ func (a *agent) checkUp(ctx context.Context, fix bool) (client.Report, error) {
 	return report, err
 }
 
-// gatherFacts runs the checks. It takes a census of the leader before and after the other checks, so that a lane that
-// opens or closes in between is not mistaken for a stray.
+// gatherFacts runs the checks. It takes a census, which is a snapshot of the leader's lanes, both before and after
+// the other checks. A lane that opens or closes in between is therefore not reported as inconsistent with Nomad.
 func (c *checkup) gatherFacts(ctx context.Context) {
 	started := time.Now()
 	before := c.census(ctx)
-	// A new leader's wait for its nodes counts towards the timeout, but the other checks always get at least half of it.
+	// The census may have waited for a new leader's nodes to reconnect. That time counts towards checkTimeout, but
+	// the other checks always get at least half of it.
 	checkCtx, cancelChecks := context.WithTimeout(ctx, max(checkTimeout-time.Since(started), checkTimeout/2))
 	defer cancelChecks()
 	c.checkServices(checkCtx, before)
@@ -172,7 +174,7 @@ func (c *checkup) gatherFacts(ctx context.Context) {
 	c.facts.Nodes, _ = c.loop.Nodes(ctx) // fails only if this agent is no longer the leader
 	c.recordOwnership(after)
 	c.warnUnconfirmed("nomad", "stopped jobs", c.leftoversErr)
-	// A service that hangs has used up the timeout, but must not disable the check of another service.
+	// A service that hangs may have used up the timeout. Allow at least a second, so that this check of Nomad still runs.
 	confirmCtx, cancel := context.WithTimeout(ctx, max(checkTimeout-time.Since(started), time.Second))
 	defer cancel()
 	c.confirmOrphans(confirmCtx)
@@ -210,19 +212,19 @@ func (c *checkup) census(ctx context.Context) *coordinator.Census {
 }
 
 func (c *checkup) checkConsul(ctx context.Context) {
-	out := &c.facts.Consul
-	out.Gangs = make(map[gang.ID]bool)
+	facts := &c.facts.Consul
+	facts.Gangs = make(map[gang.ID]bool)
 	leader, err := c.consul.Leader(ctx)
 	if err != nil {
-		out.Err = err
+		facts.Err = err
 		return
 	}
-	out.Leader = leader.Name
-	out.ElectionErr = c.consul.TryLeading(ctx)
+	facts.Leader = leader.Name
+	facts.ElectionErr = c.consul.TryLeading(ctx)
 	c.checkAgents(ctx)
 	first, err := c.corruptRecords(ctx)
 	if err != nil {
-		out.Err = err
+		facts.Err = err
 	}
 	if len(first) == 0 {
 		return
@@ -234,7 +236,7 @@ func (c *checkup) checkConsul(ctx context.Context) {
 	again, _ := c.corruptRecords(ctx) // errors are ignored, because Consul answered the first read
 	for _, d := range again {
 		if slices.ContainsFunc(first, func(was recovery.Damage) bool { return was.Key == d.Key }) {
-			out.Damaged = append(out.Damaged, doctor.Damage{Key: c.cfg.Consul.Prefix + "/" + d.Key, Problem: d.Err.Error(), Remedy: d.Remedy})
+			facts.Damaged = append(facts.Damaged, doctor.Damage{Key: c.cfg.Consul.Prefix + "/" + d.Key, Problem: d.Err.Error(), Remedy: d.Remedy})
 		}
 	}
 }
@@ -257,42 +259,42 @@ func (c *checkup) corruptRecords(ctx context.Context) ([]recovery.Damage, error)
 }
 
 func (c *checkup) checkNomad(ctx context.Context, census *coordinator.Census) {
-	out := &c.facts.Nomad
-	all, err := c.nomad.Snapshot(ctx)
+	facts := &c.facts.Nomad
+	snapshot, err := c.nomad.Snapshot(ctx)
 	if err != nil {
-		out.Err = err
+		facts.Err = err
 		return
 	}
-	out.Warnings, _ = c.nomad.CheckScheduler(ctx) // the token may lack this optional permission
+	facts.Warnings, _ = c.nomad.CheckScheduler(ctx) // the token may lack this optional permission
 	port := &nomadPort{pool: c.cfg.Nomad.NodePool}
-	for _, n := range all.Nodes {
+	for _, n := range snapshot.Nodes {
 		if port.inPool(n) {
 			node := doctor.Node{Name: n.Name, Ready: n.Status == nomad.NodeReady, Driver: n.Driver, GPUs: len(n.Devices), Meta: n.Meta, DuplicateGroups: n.DuplicateGroups}
 			if n.Properties != nil {
 				node.Attributes = n.Properties.Attributes
 			}
-			out.Nodes = append(out.Nodes, node)
+			facts.Nodes = append(facts.Nodes, node)
 		}
 	}
 	c.facts.Conditions = c.checkHealthChecks(ctx)
-	c.liveLanes = port.liveLanes(all)
-	out.Jobs = make(map[gang.LaneID]string)
-	for _, l := range all.Lanes {
-		out.Jobs[l.Lane] = l.Job
+	c.liveLanes = port.liveLanes(snapshot)
+	facts.Jobs = make(map[gang.LaneID]string)
+	for _, l := range snapshot.Lanes {
+		facts.Jobs[l.Lane] = l.Job
 	}
-	out.Templates = make(map[string]error)
-	out.Models = make(map[string]error)
+	facts.Templates = make(map[string]error)
+	facts.Models = make(map[string]error)
 	if census != nil {
 		for _, name := range slices.Sorted(maps.Keys(census.Templates)) {
-			c.checkTemplate(ctx, name, name, out.Templates)
+			c.checkTemplate(ctx, name, name, facts.Templates)
 		}
 	}
 	if c.cfg.Videos != nil {
 		for _, m := range c.cfg.Videos.Catalog.Models {
-			c.checkTemplate(ctx, m.Template, m.Name, out.Models)
+			c.checkTemplate(ctx, m.Template, m.Name, facts.Models)
 		}
 	}
-	c.templates = c.templateAccess(ctx, all.Templates)
+	c.templates = c.templateAccess(ctx, snapshot.Templates)
 	if census != nil {
 		c.leftovers, c.leftoversErr = findLeftovers(ctx, c.nomad, c.loop.Census)
 	}
@@ -306,19 +308,19 @@ func (c *checkup) checkTemplate(ctx context.Context, template, key string, errs 
 }
 
 func (c *checkup) checkBlobs(ctx context.Context, census *coordinator.Census) {
-	out := &c.facts.Blob
-	out.Err = c.probeBlobs(ctx)
-	if out.Err != nil {
+	facts := &c.facts.Blob
+	facts.Err = c.probeBlobs(ctx)
+	if facts.Err != nil {
 		return
 	}
 	c.publicBlobDir, _ = c.blobs.PublicDir(ctx)
-	if census == nil { // the probe has already reported any error of PublicDir
+	if census == nil { // PublicDir's error is ignored above, because the probe would have reported it
 		return
 	}
-	out.Missing = make(map[gang.ID]string)
+	facts.Missing = make(map[gang.ID]string)
 	for id, result := range census.Results {
 		if _, err := c.blobs.Stat(ctx, result.Key); errors.Is(err, blob.ErrNotFound) && c.retainsResult(ctx, id) {
-			out.Missing[id] = result.Key
+			facts.Missing[id] = result.Key
 		}
 	}
 }
@@ -328,7 +330,7 @@ func (c *checkup) probeBlobs(ctx context.Context) (err error) {
 	key := "doctor/" + rand.Text()
 	wrote := rand.Text()
 	read := ""
-	defer func() { // also after a cancelled write, which may have arrived
+	defer func() { // also after a cancelled write, which may still have reached the store
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 		defer cancel()
 		err = cmp.Or(err, c.blobs.Remove(ctx, key))
@@ -352,16 +354,16 @@ var errOverwritten = errors.New("the second write was accepted")
 // repair fixes the problem of a finding, if it is repairable, and records the outcome in the finding.
 func (c *checkup) repair(ctx context.Context, f *client.Finding) {
 	var err error
-	var done string
+	var outcome string
 	switch parent, _, _ := nomad.LaneOf(f.Job); {
 	case f.Job != parent:
-		done = "purged"
+		outcome = "purged"
 		err = c.nomad.PurgeLeftover(ctx, f.Job)
 	case f.Job != "":
-		done = "purged"
+		outcome = "purged"
 		err = c.nomad.PurgeLane(ctx, f.Job)
 	case f.Lane != "":
-		done = "the leader is closing the lane"
+		outcome = "the leader is closing the lane"
 		if !c.loop.Observe(msg.LaneJobRemoved{Lane: gang.LaneID(f.Lane)}) {
 			err = gang.ErrNotLeading
 		}
@@ -372,7 +374,7 @@ func (c *checkup) repair(ctx context.Context, f *client.Finding) {
 		f.Advice = fmt.Sprintf("repair failed: %v", err)
 		return
 	}
-	f.Repaired = done
+	f.Repaired = outcome
 }
 
 // Diagnose runs the doctor's checks from this process, without a running agent.

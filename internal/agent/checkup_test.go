@@ -25,7 +25,7 @@ const nodeWithTwoPlugins = `{"ID": "n1", "Name": "n1", "Status": "ready", "NodeR
 	{"Vendor": "nvidia", "Type": "gpu", "Name": "T4", "Instances": [{"ID": "GPU-9"}]},
 	{"Vendor": "gangd", "Type": "gpu", "Name": "GPU-0", "Instances": [{"ID": "GPU-0"}]}]}}`
 
-func TestDoctorFindsDuplicateGPUsAndModelsWithoutATemplate(t *testing.T) {
+func TestDoctor_FindsDuplicateGPUsAndMissingTemplates(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/v1/nodes":
@@ -93,7 +93,7 @@ func TestCheckup_ExpectsOnlyTheFilesOfPublishedVideos(t *testing.T) {
 		"deleted":   {video.Record{State: video.Succeeded, Deleted: true}, false},
 		"expired":   {video.Record{State: video.Succeeded, Expires: 1000}, false},
 	} {
-		checks := &checkup{blobs: store, video: func(context.Context, video.ID) (video.View, error) { return video.View{Record: c.record}, nil }}
+		checks := &checkup{blobs: store, getVideo: func(context.Context, video.ID) (video.View, error) { return video.View{Record: c.record}, nil }}
 		checks.checkBlobs(t.Context(), &coordinator.Census{Results: map[gang.ID]gang.Artifact{id: {Key: "artifacts/absent.mp4"}}})
 		if got := checks.facts.Blob; got.Err != nil || (got.Missing[id] != "") != c.missing {
 			t.Errorf("%s: %+v, want missing: %t", name, got, c.missing)
@@ -101,7 +101,7 @@ func TestCheckup_ExpectsOnlyTheFilesOfPublishedVideos(t *testing.T) {
 	}
 }
 
-func TestCheckup_OrphansMustOutlastTheCensus(t *testing.T) {
+func TestCheckup_ConfirmsOrphansWithSecondListing(t *testing.T) {
 	jobOf := func(lane gang.LaneID) string { return gang.LaneJobID("ddim", "00000000", lane) }
 	const installation gang.Installation = "aaaaaa"
 	stray := installation.LaneID("stray", gang.Fence{}, 1, 0)
@@ -132,7 +132,7 @@ func TestCheckup_OrphansMustOutlastTheCensus(t *testing.T) {
 
 	server.Close()
 	c.confirmOrphans(t.Context())
-	if len(c.skipped) != 1 || c.facts.Nomad.Err != nil || len(c.facts.UnrecordedLanes()) > 0 {
-		t.Errorf("a failed second listing should only warn: %+v, %+v", c.skipped, c.facts.Nomad)
+	if len(c.skippedChecks) != 1 || c.facts.Nomad.Err != nil || len(c.facts.UnrecordedLanes()) > 0 {
+		t.Errorf("a failed second listing should only warn: %+v, %+v", c.skippedChecks, c.facts.Nomad)
 	}
 }

@@ -15,7 +15,8 @@ import (
 	"github.com/gangd/gangd/internal/store/consul"
 )
 
-// An agent rewrites its status regularly, because Consul may be restored from a snapshot.
+// Timing of the status that an agent keeps in Consul. The agent rewrites it regularly, because Consul may be restored
+// from a snapshot. A status older than statusLifetime is stale.
 const (
 	statusInterval = time.Minute
 	statusRetry    = 5 * time.Second

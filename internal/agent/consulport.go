@@ -19,10 +19,10 @@ func (p consulPort) Campaign(ctx context.Context) (leader.Term, error) {
 // Load implements leader.Store.
 func (p consulPort) Load(ctx context.Context, prefix string) ([]recovery.KV, error) {
 	found, err := p.store.Load(ctx, prefix)
-	return records(found), err
+	return recoveryRecords(found), err
 }
 
-func records(found []consul.KV) []recovery.KV {
+func recoveryRecords(found []consul.KV) []recovery.KV {
 	out := make([]recovery.KV, len(found))
 	for i, kv := range found {
 		out[i] = recovery.KV{Key: kv.Key, Value: kv.Value, Read: kv.Decoded}
@@ -36,5 +36,5 @@ type mirrorPort struct{ *consul.Mirror }
 // Take implements leader.Follower.
 func (p mirrorPort) Take(ctx context.Context) ([]recovery.KV, error) {
 	found, err := p.Mirror.Take(ctx)
-	return records(found), err
+	return recoveryRecords(found), err
 }

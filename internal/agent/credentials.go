@@ -29,10 +29,10 @@ var (
 // credentialWatch tracks when certificates and tokens expire, and exports that as metrics.
 type credentialWatch struct {
 	tls config.TLS
-	// unread holds a function for each ACL token that has not been read yet. The tokens cannot change without a
-	// restart, so each is read once.
-	unread []func(context.Context) (auth.Credential, error)
-	acl    []auth.Credential
+	// unreadTokens holds a function that reads the expiry of each ACL token that has not been read yet. The tokens
+	// cannot change without a restart, so each is read once.
+	unreadTokens []func(context.Context) (auth.Credential, error)
+	aclTokens    []auth.Credential
 
 	mu     sync.Mutex
 	latest []auth.Credential
@@ -43,22 +43,22 @@ type credentialWatch struct {
 func newCredentialWatch(cfg *config.Agent, store *consul.Store, client *nomad.Client) *credentialWatch {
 	w := &credentialWatch{tls: cfg.TLS}
 	if cfg.Consul.Token+os.Getenv("CONSUL_HTTP_TOKEN")+os.Getenv("CONSUL_HTTP_TOKEN_FILE") != "" {
-		w.unread = append(w.unread, store.Token)
+		w.unreadTokens = append(w.unreadTokens, store.Token)
 	}
 	if cfg.Nomad.Token+os.Getenv("NOMAD_TOKEN") != "" {
-		w.unread = append(w.unread, client.Token)
+		w.unreadTokens = append(w.unreadTokens, client.Token)
 	}
 	return w
 }
 
 // agentCredentials returns the agent's own credentials that expire. Calls must not overlap.
 func (w *credentialWatch) agentCredentials(ctx context.Context) []auth.Credential {
-	w.unread = slices.DeleteFunc(w.unread, func(read func(context.Context) (auth.Credential, error)) bool {
+	w.unreadTokens = slices.DeleteFunc(w.unreadTokens, func(read func(context.Context) (auth.Credential, error)) bool {
 		ctx, cancel := context.WithTimeout(ctx, credentialsTimeout)
 		defer cancel()
 		token, err := read(ctx)
 		if err == nil { // doctor reports an unreachable service or a rejected token
-			w.acl = append(w.acl, token)
+			w.aclTokens = append(w.aclTokens, token)
 		}
 		return err == nil
 	})
@@ -66,7 +66,7 @@ func (w *credentialWatch) agentCredentials(ctx context.Context) []auth.Credentia
 		{Kind: auth.AgentCertificate, Name: w.tls.CertFile, Validity: tlsconfig.ChainValidity(w.tls.CertFile)},
 		{Kind: auth.AgentCA, Name: w.tls.CAFile, Validity: tlsconfig.CAValidity(w.tls.CAFile)},
 		{Kind: auth.NodeCA, Name: w.tls.NodeCAFile, Validity: tlsconfig.CAValidity(w.tls.NodeCAFile)},
-	}, w.acl...)
+	}, w.aclTokens...)
 	return slices.DeleteFunc(all, func(c auth.Credential) bool { return c.Until == 0 })
 }
 
@@ -75,7 +75,7 @@ func (a *agent) sampleCredentials(ctx context.Context) []auth.Credential {
 	own := a.credentials.agentCredentials(ctx)
 	ctx, cancel := context.WithTimeout(ctx, credentialsTimeout)
 	defer cancel()
-	shared, _ := a.loop.Credentials(ctx) // a follower has none
+	shared, _ := a.loop.Credentials(ctx) // only the leader knows the credentials of users and nodes
 	a.credentials.mu.Lock()
 	defer a.credentials.mu.Unlock()
 	a.credentials.latest = slices.Concat(own, shared)

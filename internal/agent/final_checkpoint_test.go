@@ -15,21 +15,21 @@ import (
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
-// finalStore is a blob store with helpers that make single-rank gangs succeed.
-type finalStore struct {
+// resultStore is a blob store with helpers that store and publish the results of single-rank gangs.
+type resultStore struct {
 	*blob.Store
 	t *testing.T
 }
 
-func newFinalStore(t *testing.T) finalStore {
+func newResultStore(t *testing.T) resultStore {
 	store, err := blob.Open(t.Context(), "file://"+t.TempDir())
-	s := finalStore{store, t}
+	s := resultStore{store, t}
 	s.must(err)
 	t.Cleanup(func() { store.Close() })
 	return s
 }
 
-func (s finalStore) must(err error) {
+func (s resultStore) must(err error) {
 	s.t.Helper()
 	if err != nil {
 		s.t.Fatal(err)
@@ -37,7 +37,7 @@ func (s finalStore) must(err error) {
 }
 
 // storePart stores a final checkpoint part as a node would, and returns the key of the model's content.
-func (s finalStore) storePart(id gang.ID) string {
+func (s resultStore) storePart(id gang.ID) string {
 	weights := []byte("weights")
 	path := filepath.Join(s.t.TempDir(), "model")
 	s.must(os.WriteFile(path, weights, 0o644))
@@ -48,13 +48,13 @@ func (s finalStore) storePart(id gang.ID) string {
 	return strings.Replace(point.Key(), "manifest.json", fmt.Sprintf("%x.state", sha256.Sum256(weights)), 1)
 }
 
-func (s finalStore) publish(id gang.ID, until int64) (*gang.FinalCheckpoint, error) {
+func (s resultStore) publish(id gang.ID, until int64) (*gang.FinalCheckpoint, error) {
 	m := msg.Manifest{Gang: id, Attempt: 1, Final: &gang.FinalCheckpoint{Attempt: 1, Until: until}, FinalMembers: []int{0}}
 	published, err := publisher{s.Store}.Publish(s.t.Context(), "gangs/"+string(id)+".json", m)
 	return published.Final, err
 }
 
-func (s finalStore) succeed(id gang.ID, until int64) *gang.FinalCheckpoint {
+func (s resultStore) succeed(id gang.ID, until int64) *gang.FinalCheckpoint {
 	s.storePart(id)
 	final, err := s.publish(id, until)
 	s.must(err)
@@ -63,16 +63,16 @@ func (s finalStore) succeed(id gang.ID, until int64) *gang.FinalCheckpoint {
 
 func TestPublisher_WaitsForTheFinalCheckpoint(t *testing.T) {
 	const id = "a-00000000"
-	s := newFinalStore(t)
+	s := newResultStore(t)
 	if _, err := s.publish(id, 1); !errors.Is(err, msg.ErrResultMissing) {
-		t.Errorf("without the member's part: %v", err)
+		t.Errorf("Publish without the member's part = %v, want ErrResultMissing", err)
 	}
 	s.must(s.Remove(t.Context(), s.storePart(id)))
 	if _, err := s.publish(id, 2); !errors.Is(err, msg.ErrResultMissing) {
-		t.Errorf("without the model: %v", err)
+		t.Errorf("Publish without the model = %v, want ErrResultMissing", err)
 	}
 	first := s.succeed(id, 3)
-	again, err := s.publish(id, 4) // as a new leader does
+	again, err := s.publish(id, 4) // publish again, as a new leader does
 	s.must(err)
 	if *again != *first || first.Bytes != int64(len("weights")) {
 		t.Errorf("published %+v, and then %+v", first, again)

@@ -37,7 +37,7 @@ func tuneGC(ctx context.Context) {
 	live := []runtimemetrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	for current := 0; ; {
 		runtimemetrics.Read(live)
-		if wanted := gcPercent(live[0].Value.Uint64()); wanted != current { // each change stops the world
+		if wanted := gcPercent(live[0].Value.Uint64()); wanted != current { // only on a change, because SetGCPercent stops the world
 			current = wanted
 			debug.SetGCPercent(current)
 		}

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestEnvironmentOverridesGCDefaults(t *testing.T) {
+func TestTuneGC_EnvironmentOverridesDefaults(t *testing.T) {
 	// The runtime reads the variables only at startup, so the test sets their values itself.
 	const percent, limit = 150, 8 << 30
 	defer debug.SetGCPercent(debug.SetGCPercent(percent))

@@ -17,7 +17,7 @@ import (
 	"github.com/gangd/gangd/internal/config"
 )
 
-func openAgent(http string) *config.Agent {
+func unauthenticatedConfig(http string) *config.Agent {
 	return &config.Agent{HTTP: config.HTTP{Address: http}, Link: config.Link{Address: "127.0.0.1:4751"}, Auth: config.Auth{NodeTokens: true}}
 }
 
@@ -30,7 +30,7 @@ func TestGuards_WarnOnlyOfTokensInPlainText(t *testing.T) {
 		{"127.0.0.1:4750", "", ""}, {"localhost:4750", token, ""}, {"10.0.0.1:4750", "", ""}, {"10.0.0.1:4750", token, "plain text"},
 	} {
 		var out bytes.Buffer
-		cfg := openAgent(c.address)
+		cfg := unauthenticatedConfig(c.address)
 		cfg.Auth.OperatorTokenFile = c.token
 		if _, err := newGuards(cfg, hclog.New(&hclog.LoggerOptions{Output: &out})); err != nil {
 			t.Fatal(err)

@@ -16,7 +16,8 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-// newHandleService returns the service for the gangs of Nomad jobs. It uses the loop and the API only once they run.
+// newHandleService returns the service that runs gangs on behalf of ordinary Nomad jobs. The loop and the API need
+// not exist yet, because the service uses them only while the agent runs.
 func (a *agent) newHandleService(log hclog.Logger) *handles.Service {
 	return handles.New(handles.Config{
 		Nomad: a.nomad.Handles(), Tenants: a.namespaceTenants, IdleNodes: a.idleNodes, Load: registryPort{a}.load, Log: log,
@@ -34,6 +35,7 @@ func (a *agent) namespaceTenants() map[string]string {
 	return tenants
 }
 
+// idleNodes reports, by node ID, whether a node has GPUs and no gang uses them. It returns nil if no pool is autoscaled.
 func (a *agent) idleNodes(ctx context.Context) (map[string]bool, error) {
 	if len(a.reloader.config().Capacity.Pools) == 0 {
 		return nil, nil
@@ -46,17 +48,18 @@ func (a *agent) idleNodes(ctx context.Context) (map[string]bool, error) {
 	return idle, err
 }
 
-// leadHandles makes the loop run the handle service during each term.
-func leadHandles(loop *leader.LoopConfig, service *handles.Service) {
-	others := loop.WhileLeading
-	loop.WhileLeading = func(ctx context.Context, held leader.Term) {
+// addHandleService makes the loop run the handle service during each term.
+func addHandleService(loop *leader.LoopConfig, service *handles.Service) {
+	runOtherServices := loop.WhileLeading
+	loop.WhileLeading = func(ctx context.Context, term leader.Term) {
 		var running sync.WaitGroup
 		defer running.Wait()
-		running.Go(func() { service.Lead(ctx, held) })
-		others(ctx, held)
+		running.Go(func() { service.Lead(ctx, term) })
+		runOtherServices(ctx, term)
 	}
 }
 
+// answerHandles returns the function with which the link passes a node's queries to the handle service.
 func answerHandles(service *handles.Service) link.HandleFunc {
 	return func(ctx context.Context, node string, q *linkpb.HandleQuery) *linkpb.HandleStatus {
 		r := service.Answer(ctx, handles.Query{

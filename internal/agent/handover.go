@@ -11,23 +11,23 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 )
 
-// handOverInOutages makes this agent step down if it has lost Nomad or the blob store while another agent has not. It
+// handOverInOutages makes this agent step down if it cannot use Nomad or the blob store, but another agent can. It
 // runs until ctx ends.
 func (a *agent) handOverInOutages(ctx context.Context) {
 	var timer handover.Timer
-	var before handover.Outages
+	var previous handover.Outages
 	for retry.Sleep(ctx, handover.Poll) == nil {
-		own := handover.Outages{BlobStore: a.storeMonitor.Err() != nil, Nomad: a.nomad.WatchFailing()}
-		if own != before {
+		outages := handover.Outages{BlobStore: a.storeMonitor.Err() != nil, Nomad: a.nomad.WatchFailing()}
+		if outages != previous {
 			mailbox.Notify(a.outagesChanged)
 		}
-		before = own
+		previous = outages
 		var successors []handover.Outages
-		if own != (handover.Outages{}) && a.loop.Leading() {
+		if outages != (handover.Outages{}) && a.loop.Leading() {
 			successors = successorOutages(a.otherStatuses(ctx), a.storeID.get())
 		}
-		if timer.Due(time.Now(), own, successors) {
-			a.loop.HandOver(fmt.Sprintf("this agent cannot use %s, but another agent can", own))
+		if timer.Due(time.Now(), outages, successors) {
+			a.loop.HandOver(fmt.Sprintf("this agent cannot use %s, but another agent can", outages))
 		}
 	}
 }

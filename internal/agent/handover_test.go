@@ -19,7 +19,7 @@ func startEmptyNomad(t *testing.T) *httptest.Server {
 }
 
 // Each agent has its own Nomad agent, as with the default nomad.address.
-func TestLeaderWithoutNomadHandsOver(t *testing.T) {
+func TestHandover_LeaderWithoutNomadStepsDown(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs a real Consul")
 	}

@@ -57,16 +57,16 @@ func TestHealthCheckReconciliation(t *testing.T) {
 		checks checks
 		want   string
 	}{
-		"new quarantine":        {want: "start GPU-a.2"},
-		"hung processes":        {lane: "lane"},
-		"manual":                {manual: true},
-		"running":               {checks: checks{"GPU-a.2": {Submitted: now}}},
-		"did not run":           {checks: checks{"GPU-a.2": {Submitted: now, Failure: "it was never placed"}}},
-		"failed":                {checks: checks{"GPU-a.2": {Submitted: now, Failure: "exit code 1", Rejected: true}}, want: "confirm GPU-a"},
-		"failed and overdue":    {checks: checks{"GPU-a.2": {Submitted: now.Add(-time.Hour), Rejected: true}}, want: "confirm GPU-a, purge GPU-a.2"},
-		"passed":                {checks: checks{"GPU-a.2": {Submitted: now, Passed: true}}, want: "release GPU-a"},
-		"overdue":               {checks: checks{"GPU-a.2": {Submitted: now.Add(-time.Hour)}}, want: "purge GPU-a.2"},
-		"passed an earlier one": {checks: checks{"GPU-a.1": {Submitted: now, Passed: true}}, want: "start GPU-a.2, purge GPU-a.1"},
+		"new quarantine":     {want: "start GPU-a.2"},
+		"hung processes":     {lane: "lane"},
+		"manual":             {manual: true},
+		"running":            {checks: checks{"GPU-a.2": {Submitted: now}}},
+		"did not run":        {checks: checks{"GPU-a.2": {Submitted: now, Failure: "it was never placed"}}},
+		"failed":             {checks: checks{"GPU-a.2": {Submitted: now, Failure: "exit code 1", Rejected: true}}, want: "confirm GPU-a"},
+		"failed and overdue": {checks: checks{"GPU-a.2": {Submitted: now.Add(-time.Hour), Rejected: true}}, want: "confirm GPU-a, purge GPU-a.2"},
+		"passed":             {checks: checks{"GPU-a.2": {Submitted: now, Passed: true}}, want: "release GPU-a"},
+		"overdue":            {checks: checks{"GPU-a.2": {Submitted: now.Add(-time.Hour)}}, want: "purge GPU-a.2"},
+		"passed the check of an earlier quarantine": {checks: checks{"GPU-a.1": {Submitted: now, Passed: true}}, want: "start GPU-a.2, purge GPU-a.1"},
 	} {
 		r := &checkRecorder{checks: tc.checks}
 		r.quarantine = ganginfo.QuarantineStatus{Quarantine: gang.Quarantine{UUID: "GPU-a", Since: 2, Lane: tc.lane, Manual: tc.manual}, NodeID: "node"}

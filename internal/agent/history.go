@@ -31,10 +31,10 @@ func (p historyPort) Replay(ctx context.Context, specs []gang.Spec) ([]ganginfo.
 	return p.loop.Replay(ctx, specs)
 }
 
-// addIndexers maintains the archive's index during each term.
+// addIndexers makes the loop maintain the archive's index during each term.
 func (a *agent) addIndexers(loop *leader.LoopConfig, log hclog.Logger) {
-	others := loop.WhileLeading
-	loop.WhileLeading = func(ctx context.Context, held leader.Term) {
+	runOtherServices := loop.WhileLeading
+	loop.WhileLeading = func(ctx context.Context, term leader.Term) {
 		var running sync.WaitGroup
 		defer running.Wait()
 		running.Go(func() {
@@ -45,16 +45,16 @@ func (a *agent) addIndexers(loop *leader.LoopConfig, log hclog.Logger) {
 				runIndexer(ctx, (&archive.Videos{Store: a.blobs}).Indexer(), log.With("of", "videos"))
 			})
 		}
-		if others != nil {
-			others(ctx, held)
+		if runOtherServices != nil {
+			runOtherServices(ctx, term)
 		}
 	}
 }
 
 func runIndexer(ctx context.Context, indexer *archive.Indexer, log hclog.Logger) {
-	var logged time.Time
+	var loggedAt time.Time
 	for pause := time.Duration(0); retry.Sleep(ctx, pause) == nil; {
-		before := indexer.Backlog()
+		previousBacklog := indexer.Backlog()
 		switch err := indexer.Step(ctx); {
 		case ctx.Err() != nil:
 			return
@@ -63,13 +63,13 @@ func runIndexer(ctx context.Context, indexer *archive.Indexer, log hclog.Logger)
 			pause = indexRetry
 		case indexer.Backlog() > 0:
 			pause = 0
-			if time.Since(logged) > indexInterval {
+			if time.Since(loggedAt) > indexInterval {
 				log.Info("indexing the archive", "hours_left", indexer.Backlog())
-				logged = time.Now()
+				loggedAt = time.Now()
 			}
 		default:
 			pause = indexInterval
-			if before > 0 {
+			if previousBacklog > 0 {
 				log.Info("indexed the archive")
 			}
 		}

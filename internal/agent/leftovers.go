@@ -39,22 +39,25 @@ func (a *agent) runLeftoverSweep(ctx context.Context, log hclog.Logger) error {
 	return ctx.Err()
 }
 
-// findLeftovers describes this installation's leftover jobs, and sets Job for those that can be purged.
-// A lost lane keeps its record, and needs its allocation, until its processes are known to be gone.
+// findLeftovers returns a finding for each stopped lane job of this installation that Nomad will not garbage-collect.
+// It sets Finding.Job if the job can be purged. It skips the jobs of lanes that still have a record, because a lost
+// lane needs its allocation until its processes are known to be gone.
 func findLeftovers(ctx context.Context, nomadClient *nomad.Client, takeCensus func(context.Context) (coordinator.Census, error)) (out []client.Finding, _ error) {
 	var censusErr error
-	var own gang.Installation
-	recorded := sync.OnceValue(func() map[gang.LaneID]bool { // runs after Nomad's first listing, and only if that contains a job
+	var installation gang.Installation
+	recordedLanes := sync.OnceValue(func() map[gang.LaneID]bool { // runs after Nomad's first listing, and only if that contains a job
 		census, err := takeCensus(ctx)
 		ids := make(map[gang.LaneID]bool, len(census.Lanes))
 		for _, l := range census.Lanes {
 			ids[l.ID] = true
 		}
-		own = census.Installation
+		installation = census.Installation
 		censusErr = err
 		return ids
 	})
-	leftovers, err := nomadClient.Leftovers(ctx, func(id gang.LaneID) bool { return !recorded()[id] && censusErr == nil && id.Installation() == own })
+	leftovers, err := nomadClient.Leftovers(ctx, func(id gang.LaneID) bool {
+		return !recordedLanes()[id] && censusErr == nil && id.Installation() == installation
+	})
 	for _, l := range leftovers {
 		f := client.Finding{Where: "nomad", Problem: fmt.Sprintf("job %s was stopped, but stays pending because its node was disconnected", l.Job)}
 		if l.MayRun {

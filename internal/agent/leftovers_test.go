@@ -15,7 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad"
 )
 
-// The jobs are as Nomad 1.6.1 and 1.11.3 show them after their node's client was suspended.
+// The fake jobs match what Nomad 1.6.1 and 1.11.3 return after a node's client was suspended.
 func TestFindLeftovers_PurgesOnlyOwnLanesThatHaveEnded(t *testing.T) {
 	const own, other gang.Installation = "aaaaaa", "bbbbbb"
 	const timer, stop = "max-disconnect-timeout", "job-deregister"

@@ -16,9 +16,10 @@ import (
 )
 
 const (
-	// lifetimeInterval is how often due retention tasks are run. If none is due, a pass costs one request.
+	// lifetimeInterval is how often the retention tasks that are due are run. If none is due, a pass costs one request.
 	lifetimeInterval = 20 * time.Second
-	// expiryInterval keeps each pass short: at 14 videos a second, a pass removes the logs of 8,400 videos.
+	// expiryInterval is how often expired data is removed. The interval keeps each pass short: at 14 videos a second,
+	// a pass removes the logs of 8,400 videos.
 	expiryInterval = 10 * time.Minute
 )
 
@@ -45,11 +46,11 @@ func (p *runsPort) StoredBytes(ctx context.Context) (map[string]int64, error) {
 	return service.StoredBytes(ctx)
 }
 
-// addLifetimes manages the data of ended gangs during each term.
+// addLifetimes makes the loop apply the retention settings to the data of ended gangs during each term.
 func (a *agent) addLifetimes(loop *leader.LoopConfig, log hclog.Logger) *runsPort {
 	port := new(runsPort)
-	others := loop.WhileLeading
-	loop.WhileLeading = func(ctx context.Context, held leader.Term) {
+	runOtherServices := loop.WhileLeading
+	loop.WhileLeading = func(ctx context.Context, term leader.Term) {
 		service := lifetime.New(a.blobs, a.loop, retentionOf(a.cfg.Retention), time.Now)
 		port.service.Store(service)
 		defer port.service.Store(nil)
@@ -59,7 +60,7 @@ func (a *agent) addLifetimes(loop *leader.LoopConfig, log hclog.Logger) *runsPor
 		running.Go(func() { repeat(ctx, lifetimeInterval, log, "review ended gangs", service.Step) })
 		running.Go(func() { repeat(ctx, expiryInterval, log, "apply the retention", service.Expire) })
 		running.Go(func() { upgradeLifetimes(ctx, service, log) })
-		others(ctx, held)
+		runOtherServices(ctx, term)
 	}
 	return port
 }

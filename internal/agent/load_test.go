@@ -44,10 +44,10 @@ import (
 //	go test ./internal/agent -run TestLoad -v -timeout 1h -load.nodes=2000 -load.running=1000 -load.rates=14,140 -load.for=10m
 var (
 	loadNodes   = flag.Int("load.nodes", 40, "machines with 8 GPUs on the link")
-	loadRunning = flag.Int("load.running", 10, "gangs that run all the time, step and save")
-	loadQueued  = flag.Int("load.queued", 100, "gangs that wait all the time")
-	loadRates   = flag.String("load.rates", "14", "submissions a second, one run after another")
-	loadFor     = flag.Duration("load.for", 3*time.Second, "how long submissions come at each rate")
+	loadRunning = flag.Int("load.running", 10, "number of gangs that run, step and checkpoint throughout the test")
+	loadQueued  = flag.Int("load.queued", 100, "number of gangs that stay queued throughout the test")
+	loadRates   = flag.String("load.rates", "14", "comma-separated submission rates per second, each of which gets its own run")
+	loadFor     = flag.Duration("load.for", 3*time.Second, "duration of the run at each rate")
 	loadProfile = flag.String("load.profile", "", "write profiles of the agent's CPU time to `FILE`.1 and of its memory to FILE.memory.1; FILE.2 and so on are those after its start with all in Consul")
 	loadFlood   = flag.Int("load.flood", 300, "clients that submit as fast as they can, at the end")
 )
@@ -68,8 +68,8 @@ type loadBench struct {
 	nomad   string // the simulated cluster's URL
 	log     string
 	blobs   string // the blob store's directory
-	// collections holds the garbage collection trace of each agent that was started.
-	collections []*collectionTrace
+	// gcTraces holds the garbage collection trace of each agent that was started.
+	gcTraces []*collectionTrace
 }
 
 // TestAgentOfALoadRun is not a test. It is the entry point of the agent process that the load tests start.
@@ -158,8 +158,8 @@ func TestLoad(t *testing.T) {
 	b.simulateInSubprocess()
 	b.start()
 	started := time.Now()
-	b.await("all nodes are ready", func() bool { return b.ready() == *loadNodes-1 }, b.unready)
-	t.Logf("%d nodes were ready after %s; %s", *loadNodes, time.Since(started).Round(time.Millisecond), b.memory())
+	b.await("all nodes are ready", func() bool { return b.readyNodes() == *loadNodes-1 }, b.describeUnreadyNodes)
+	t.Logf("%d nodes were ready after %s; %s", *loadNodes, time.Since(started).Round(time.Millisecond), b.describeMemory())
 	b.submitMany(*loadRunning, `gang "always" {
   template = "sim"
   gpus = 8
@@ -175,15 +175,15 @@ func TestLoad(t *testing.T) {
   gpu = "`+scarceModel+`"
   params = { steps = 100000, step_ms = 10000 }
 }`)
-	t.Logf("%d gangs that wait were accepted in %s; %s", *loadQueued, time.Since(started).Round(time.Millisecond), b.memory())
-	b.await("all nodes are heard after that", func() bool { return b.ready() == *loadNodes-1 }, b.unready)
+	t.Logf("%d gangs that wait were accepted in %s; %s", *loadQueued, time.Since(started).Round(time.Millisecond), b.describeMemory())
+	b.await("all nodes are still ready", func() bool { return b.readyNodes() == *loadNodes-1 }, b.describeUnreadyNodes)
 	closeConsoles := b.openConsoles()
 	for _, text := range strings.Split(*loadRates, ",") {
 		rate, err := strconv.Atoi(text)
 		if err != nil {
 			t.Fatal(err)
 		}
-		b.atRate(rate)
+		b.submitAtRate(rate)
 	}
 	closeConsoles()
 	accepted := b.flood()
@@ -277,7 +277,7 @@ func (b *loadBench) start() {
 	}
 	b.agent = exec.Command(os.Args[0], args...)
 	b.agent.Env = append(os.Environ(), "GANGD_LOAD_CONFIG="+b.config, "GANGD_LOAD_NOMAD="+b.nomad)
-	b.collections = append(b.collections, b.traceCollections(b.agent))
+	b.gcTraces = append(b.gcTraces, b.traceCollections(b.agent))
 	b.run(b.agent)
 }
 
@@ -338,14 +338,14 @@ func (b *loadBench) await(what string, done func() bool, why ...func() string) {
 			for _, w := range why {
 				b.t.Log(w())
 			}
-			b.t.Fatalf("%s: not within %s", what, testTimeout)
+			b.t.Fatalf("waiting until %s: timed out after %s", what, testTimeout)
 		}
 		<-time.After(20 * time.Millisecond)
 	}
 }
 
-// ready returns the number of nodes that accept gangs, not counting the first node.
-func (b *loadBench) ready() int { return int(b.metric(`kind="usable",model="H100-80GB"}`)) / 8 }
+// readyNodes returns the number of nodes that accept gangs, not counting the first node, which has scarceModel.
+func (b *loadBench) readyNodes() int { return int(b.metric(`kind="usable",model="H100-80GB"}`)) / 8 }
 
 // metric sums the series that contain a text. It is 0 if the agent does not answer.
 func (b *loadBench) metric(text string) float64 { return metricAt(b.address, text) }
@@ -365,8 +365,8 @@ func metricAt(address, text string) (sum float64) {
 	return sum
 }
 
-// unready describes why nodes do not accept gangs, for up to ten nodes.
-func (b *loadBench) unready() string {
+// describeUnreadyNodes describes why nodes do not accept gangs, for up to ten nodes.
+func (b *loadBench) describeUnreadyNodes() string {
 	resp, err := http.Get(b.address + "/v1/cluster")
 	if err != nil {
 		return err.Error()
@@ -385,8 +385,8 @@ func (b *loadBench) unready() string {
 	return fmt.Sprintf("%d nodes are known\n%s", len(answer.Nodes), strings.Join(out, "\n"))
 }
 
-// list returns the status of all gangs from the agent.
-func (b *loadBench) list() []ganginfo.Status {
+// listGangs returns the status of all gangs from the agent.
+func (b *loadBench) listGangs() []ganginfo.Status {
 	var answer struct{ Gangs []ganginfo.Status }
 	resp, err := http.Get(b.address + "/v1/gangs")
 	if err != nil {
@@ -399,10 +399,10 @@ func (b *loadBench) list() []ganginfo.Status {
 	return answer.Gangs
 }
 
-// running returns the number of gangs if all are running. It returns -1 if any gang is in another state, or the agent
-// does not respond.
-func (b *loadBench) running() int {
-	all := b.list()
+// runningGangs returns the number of gangs if all are running. It returns -1 if any gang is in another state, or the
+// agent does not respond.
+func (b *loadBench) runningGangs() int {
+	all := b.listGangs()
 	if all == nil || slices.ContainsFunc(all, func(g ganginfo.Status) bool { return g.State != gang.Running }) {
 		return -1
 	}
@@ -445,14 +445,14 @@ func (b *loadBench) submit(ctx context.Context, file string) reply {
 }
 
 // submitMany submits n copies of a gang, retrying until all are accepted.
-func (b *loadBench) submitMany(n int, one string) {
+func (b *loadBench) submitMany(n int, gangHCL string) {
 	b.t.Helper()
 	for left := n; left > 0; left -= min(left, gangs.MaxSpecs) {
-		file := strings.Repeat(one+"\n", min(left, gangs.MaxSpecs))
+		file := strings.Repeat(gangHCL+"\n", min(left, gangs.MaxSpecs))
 		b.await("gangs are accepted", func() bool {
 			r := b.submit(b.t.Context(), file)
 			if r.status != http.StatusCreated && r.retryAfter == "" {
-				b.t.Fatalf("a submission is answered with %d", r.status)
+				b.t.Fatalf("a submission got status %d without Retry-After", r.status)
 			}
 			return r.status == http.StatusCreated
 		})
@@ -468,8 +468,9 @@ const shortGang = `gang "short" {
   params = { steps = 2, step_ms = 500 }
 }`
 
-// atRate submits gangs at a constant rate, without waiting for responses. It also measures raw Consul writes, as a baseline.
-func (b *loadBench) atRate(rate int) {
+// submitAtRate submits gangs at a constant rate, without waiting for responses. It also measures raw Consul writes,
+// as a baseline.
+func (b *loadBench) submitAtRate(rate int) {
 	b.t.Helper()
 	var mu sync.Mutex
 	var acknowledged, decided latencies
@@ -477,7 +478,7 @@ func (b *loadBench) atRate(rate int) {
 	refused := make(map[int]int)
 	withoutRetryAfter := 0 // refusals without a Retry-After header
 	b.simulatorLag()
-	raw := b.writeRaw(*loadFor)
+	raw := b.measureRawWrites(*loadFor)
 	callAtRate(rate, func() {
 		r := b.submit(b.t.Context(), shortGang)
 		mu.Lock()
@@ -496,10 +497,10 @@ func (b *loadBench) atRate(rate int) {
 		}
 	})
 	writes := <-raw
-	b.t.Logf("%d/s: %d acknowledged, %d of them with GPUs, refused %v\n  raw Consul write %s\n  acknowledged     %s%s\n  decided          %s%s\n  %s; the simulated machines spoke up to %s late%s", rate, len(acknowledged), len(decided), refused,
-		writes, acknowledged, acknowledged.ratio(writes), decided, decided.ratio(writes), b.memory(), b.simulatorLag(), b.warnings())
+	b.t.Logf("%d/s: %d acknowledged, %d of them placed, refused %v\n  raw Consul write %s\n  acknowledged     %s%s\n  decided          %s%s\n  %s; the simulated nodes' timers were up to %s late%s", rate, len(acknowledged), len(decided), refused,
+		writes, acknowledged, acknowledged.ratio(writes), decided, decided.ratio(writes), b.describeMemory(), b.simulatorLag(), b.warnings())
 	if withoutRetryAfter > 0 || len(acknowledged) == 0 {
-		b.t.Errorf("at %d/s %d submissions were refused for good", rate, withoutRetryAfter)
+		b.t.Errorf("at %d/s, %d submissions were refused without Retry-After, or none was accepted", rate, withoutRetryAfter)
 	}
 	b.checkRefusals(refused, rate > specifiedRate)
 	b.awaitState(accepted, gang.State.Terminal)
@@ -517,8 +518,9 @@ func callAtRate(rate int, f func()) {
 	inFlight.Wait()
 }
 
-// writeRaw writes records of the usual size to Consul, ten a second.
-func (b *loadBench) writeRaw(duration time.Duration) <-chan latencies {
+// measureRawWrites writes records of the usual size directly to Consul, ten a second. It delivers their latencies
+// after the duration.
+func (b *loadBench) measureRawWrites(duration time.Duration) <-chan latencies {
 	out := make(chan latencies, 1)
 	client, err := consulapi.NewClient(&consulapi.Config{Address: b.consul.Addr})
 	if err != nil {
@@ -557,24 +559,24 @@ func (b *loadBench) writeRaw(duration time.Duration) <-chan latencies {
 // latencies holds the samples of one measurement.
 type latencies []time.Duration
 
-func (t latencies) quantile(share float64) time.Duration {
-	if len(t) == 0 {
+func (l latencies) quantile(share float64) time.Duration {
+	if len(l) == 0 {
 		return 0
 	}
-	sorted := slices.Sorted(slices.Values(t))
+	sorted := slices.Sorted(slices.Values(l))
 	return sorted[int(share*float64(len(sorted)-1))]
 }
 
-func (t latencies) String() string {
+func (l latencies) String() string {
 	round := func(d time.Duration) time.Duration { return d.Round(100 * time.Microsecond) }
-	return fmt.Sprintf("p50 %s, p99 %s, max %s", round(t.quantile(0.5)), round(t.quantile(0.99)), round(t.quantile(1)))
+	return fmt.Sprintf("p50 %s, p99 %s, max %s", round(l.quantile(0.5)), round(l.quantile(0.99)), round(l.quantile(1)))
 }
 
-func (t latencies) ratio(raw latencies) string {
+func (l latencies) ratio(raw latencies) string {
 	if raw.quantile(0.5) == 0 {
 		return ""
 	}
-	of := func(share float64) float64 { return float64(t.quantile(share)) / float64(raw.quantile(share)) }
+	of := func(share float64) float64 { return float64(l.quantile(share)) / float64(raw.quantile(share)) }
 	return fmt.Sprintf(" (%.1f, %.1f, %.1f raw writes)", of(0.5), of(0.99), of(1))
 }
 
@@ -590,13 +592,13 @@ func (b *loadBench) warnings() string {
 	return fmt.Sprintf("\n  of %d warnings the last:\n%s", len(all), strings.Join(all[max(0, len(all)-5):], "\n"))
 }
 
-// memory describes the current memory use of the agent and of Consul.
-func (b *loadBench) memory() string {
-	return fmt.Sprintf("gangd has %d MiB, Consul %d MiB", resident(b.agent.Process.Pid), resident(b.consul.Pid()))
+// describeMemory describes the current memory use of the agent and of Consul.
+func (b *loadBench) describeMemory() string {
+	return fmt.Sprintf("gangd has %d MiB, Consul %d MiB", residentMiB(b.agent.Process.Pid), residentMiB(b.consul.Pid()))
 }
 
-// resident returns the resident memory of a process, in MiB.
-func resident(pid int) int {
+// residentMiB returns the resident memory of a process.
+func residentMiB(pid int) int {
 	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	_, rest, _ := strings.Cut(string(text), "VmRSS:")
 	fields := strings.Fields(rest)
@@ -633,16 +635,16 @@ func (b *loadBench) flood() (accepted []ganginfo.Status) {
 		})
 	}
 	clients.Wait()
-	b.t.Logf("%d clients at once were answered %v; %s%s", *loadFlood, statuses, b.memory(), b.warnings())
+	b.t.Logf("%d concurrent clients got the statuses %v; %s%s", *loadFlood, statuses, b.describeMemory(), b.warnings())
 	delete(reasons, "")
 	for why, n := range reasons {
-		b.t.Logf("  %d were told: %s", n, why)
+		b.t.Logf("  %d were refused with: %s", n, why)
 	}
 	if withoutRetryAfter > 0 {
-		b.t.Errorf("%d refusals do not say when to come again", withoutRetryAfter)
+		b.t.Errorf("%d refusals have no Retry-After header", withoutRetryAfter)
 	}
 	b.checkRefusals(statuses, true)
-	b.await("it takes gangs as before", func() bool {
+	b.await("the agent accepts gangs promptly again", func() bool {
 		r := b.submit(b.t.Context(), shortGang)
 		return r.status == http.StatusCreated && r.took < time.Second
 	})
@@ -655,6 +657,6 @@ func (b *loadBench) coldStart() {
 	b.stop(b.agent)
 	started := time.Now()
 	b.start()
-	b.await("the next agent decides", func() bool { return b.submit(b.t.Context(), shortGang).status == http.StatusCreated })
-	b.t.Logf("with %d gangs queued an agent that starts has accepted one after %s; %s", *loadQueued, time.Since(started).Round(time.Millisecond), b.memory())
+	b.await("the restarted agent accepts a gang", func() bool { return b.submit(b.t.Context(), shortGang).status == http.StatusCreated })
+	b.t.Logf("with %d gangs queued, a restarted agent accepted a gang after %s; %s", *loadQueued, time.Since(started).Round(time.Millisecond), b.describeMemory())
 }

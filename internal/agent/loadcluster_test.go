@@ -117,7 +117,7 @@ func (sim *simCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (sim *simCluster) open(o msg.OpenLane) {
 	sim.mu.Lock()
 	defer sim.mu.Unlock()
-	if _, is := sim.jobs[o.Job]; is {
+	if _, exists := sim.jobs[o.Job]; exists {
 		return // opening a lane is idempotent
 	}
 	if sim.endedLanes[o.Lane] {
@@ -130,7 +130,7 @@ func (sim *simCluster) open(o msg.OpenLane) {
 		sim.mu.Lock()
 		defer sim.mu.Unlock()
 		sim.endedLanes[o.Lane] = true
-		if _, is := sim.jobs[o.Job]; is {
+		if _, exists := sim.jobs[o.Job]; exists {
 			j.Ended = true
 			sim.publish(j)
 		}

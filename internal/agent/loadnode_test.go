@@ -139,12 +139,12 @@ type simKeeper struct {
 	// outcome holds the start and the final reports of the last run, which are sent again after a reconnect.
 	outcome atomic.Pointer[[]*linkpb.KeeperReport]
 
-	run    *linkpb.Run
-	params simParams
-	done   uint32 // number of completed steps
-	save   uint32 // the step at which to save
-	tick   *time.Ticker
-	ended  bool
+	run            *linkpb.Run
+	params         simParams
+	completedSteps uint32 // number of completed steps
+	saveAtStep     uint32 // the step at which to save
+	tick           *time.Ticker
+	ended          bool
 }
 
 // simParams holds a gang's params: the number of steps, and the duration of each.
@@ -168,9 +168,9 @@ func (n *simNode) runKeeper(ctx context.Context, j msg.LaneJob, uuids []string, 
 	states := make(chan *linkpb.Admit, 1)
 	states <- proto.Clone(k.admit).(*linkpb.Admit)
 	hello := func() *linkpb.Admit {
-		now := <-states
-		states <- now
-		return now
+		current := <-states
+		states <- current
+		return current
 	}
 	k.out.Replay(func() []*linkpb.KeeperReport { return *k.outcome.Load() })
 	k.outcome.Store(new([]*linkpb.KeeperReport))
@@ -193,15 +193,15 @@ func (n *simNode) runKeeper(ctx context.Context, j msg.LaneJob, uuids []string, 
 		case <-ctx.Done():
 			return
 		}
-		was := <-states
-		if was.State == k.admit.State && was.Gang == k.run.GetGang() && was.Attempt == k.run.GetAttempt() {
-			states <- was
+		previous := <-states
+		if previous.State == k.admit.State && previous.Gang == k.run.GetGang() && previous.Attempt == k.run.GetAttempt() {
+			states <- previous
 			continue
 		}
-		now := proto.CloneOf(k.admit)
-		now.Gang = k.run.GetGang()
-		now.Attempt = k.run.GetAttempt()
-		states <- now
+		current := proto.CloneOf(k.admit)
+		current.Gang = k.run.GetGang()
+		current.Attempt = k.run.GetAttempt()
+		states <- current
 	}
 	select {
 	case <-time.After(2 * link.HeartbeatInterval): // enough time to send the last report
@@ -232,11 +232,11 @@ func (k *simKeeper) handleOrder(o *linkpb.KeeperOrder) {
 	case *linkpb.KeeperOrder_Run:
 		k.start(o.Run)
 	case *linkpb.KeeperOrder_Save:
-		if o.Save.AtStep <= k.done {
-			k.report(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Missed{Missed: &linkpb.SaveMissed{Gang: o.Save.Gang, Attempt: o.Save.Attempt, Done: k.done}}})
+		if o.Save.AtStep <= k.completedSteps {
+			k.report(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Missed{Missed: &linkpb.SaveMissed{Gang: o.Save.Gang, Attempt: o.Save.Attempt, Done: k.completedSteps}}})
 			return
 		}
-		k.save = o.Save.AtStep
+		k.saveAtStep = o.Save.AtStep
 	case *linkpb.KeeperOrder_Commit:
 		c := o.Commit
 		k.report(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Committed{Committed: &linkpb.CheckpointCommitted{Gang: c.Gang, Attempt: c.Attempt, Step: c.Step}}})
@@ -255,8 +255,8 @@ func (k *simKeeper) start(r *linkpb.Run) {
 		return
 	}
 	k.run = r
-	k.done = 0
-	k.save = 0
+	k.completedSteps = 0
+	k.saveAtStep = 0
 	k.params = simParams{Steps: 1, Millis: 1000}
 	_ = json.Unmarshal(r.Params, &k.params) // omitted params keep their defaults
 	k.admit.State = linkpb.LaneState_LANE_STATE_BUSY
@@ -270,22 +270,22 @@ func (k *simKeeper) step() {
 	if k.admit.State != linkpb.LaneState_LANE_STATE_BUSY {
 		return
 	}
-	k.done++
-	if k.done == 1 {
+	k.completedSteps++
+	if k.completedSteps == 1 {
 		k.tick.Reset(time.Duration(k.params.Millis) * time.Millisecond)
 	}
 	first := k.run.FirstRank
 	millis := float64(k.params.Millis)
-	step := &linkpb.Step{Gang: k.run.Gang, Attempt: k.run.Attempt, Rank: first, I: k.done, N: k.params.Steps, Millis: millis, Crc: k.done, Finite: true}
+	step := &linkpb.Step{Gang: k.run.Gang, Attempt: k.run.Attempt, Rank: first, I: k.completedSteps, N: k.params.Steps, Millis: millis, Crc: k.completedSteps, Finite: true}
 	for i := range k.admit.GpuUuids[1:] {
-		step.Others = append(step.Others, &linkpb.RankStep{Rank: first + 1 + uint32(i), I: k.done, Millis: millis, Crc: k.done, Finite: true})
+		step.Others = append(step.Others, &linkpb.RankStep{Rank: first + 1 + uint32(i), I: k.completedSteps, Millis: millis, Crc: k.completedSteps, Finite: true})
 	}
 	k.report(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Step{Step: step}})
-	if k.done == k.save {
+	if k.completedSteps == k.saveAtStep {
 		// Member 0 does not report its own shards, and every gang of a load run has only that member.
-		k.report(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Saved{Saved: &linkpb.ShardsSaved{Gang: k.run.Gang, Attempt: k.run.Attempt, Step: k.done, ModelDigest: "sim"}}})
+		k.report(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Saved{Saved: &linkpb.ShardsSaved{Gang: k.run.Gang, Attempt: k.run.Attempt, Step: k.completedSteps, ModelDigest: "sim"}}})
 	}
-	if k.done == k.params.Steps {
+	if k.completedSteps == k.params.Steps {
 		k.report(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Result{Result: &linkpb.Result{Gang: k.run.Gang, Attempt: k.run.Attempt, Artifact: k.work.store(k.run)}}})
 		k.end(linkpb.Outcome_OUTCOME_SUCCEEDED)
 	}

@@ -8,11 +8,11 @@ import (
 	"github.com/gangd/gangd/internal/node/link"
 )
 
-// silentHosts selects the metric that counts how often a node became suspect.
+// silentHosts selects the metric that counts how often a node was reported as silent.
 const silentHosts = `="HostSilent"}`
 
-// silenceLastNode freezes the last node twice in each half of a run, and returns how long it took to
-// become suspect. It does nothing in a run that is too short to keep that apart from the failover.
+// silenceLastNode freezes the last node twice in each half of a run, and returns how long the leader took to report
+// it as silent. It does nothing in a run that is too short to keep the freezes apart from the failover.
 func (b *nomadBench) silenceLastNode(run time.Duration) (took latencies) {
 	if run < time.Minute {
 		return nil
@@ -39,6 +39,6 @@ func (b *nomadBench) timeSilence() time.Duration {
 			return time.Since(started)
 		}
 	}
-	b.t.Errorf("a frozen node was not suspect after %s", testTimeout)
+	b.t.Errorf("a frozen node was not reported silent after %s", testTimeout)
 	return testTimeout
 }

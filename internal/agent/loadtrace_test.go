@@ -39,9 +39,9 @@ func parsePhases(headers []string) map[string]time.Duration {
 	return phases
 }
 
-// waited returns the time spent in one of the leader's phases, or in one of two derived phases. "forward" is the
+// timeIn returns the time spent in one of the leader's phases, or in one of two derived phases. "forward" is the
 // follower's part, which includes the leader's HTTP server. "client" is all time outside the first agent's handler.
-func (s submission) waited(phase string) time.Duration {
+func (s submission) timeIn(phase string) time.Duration {
 	var leader time.Duration
 	for _, name := range leaderPhases {
 		leader += s.phases[name]
@@ -61,7 +61,7 @@ func (b *loadBench) breakdown(all []submission) string {
 	sorted := slices.SortedFunc(slices.Values(all), func(a, b submission) int { return cmp.Compare(b.duration(), a.duration()) })
 	phases := append(slices.Clone(leaderPhases), "forward", "client")
 	var collections []interval
-	for _, trace := range b.collections {
+	for _, trace := range b.gcTraces {
 		collections = append(collections, trace.read()...)
 	}
 	var out strings.Builder
@@ -72,7 +72,7 @@ func (b *loadBench) breakdown(all []submission) string {
 		for _, phase := range phases {
 			var sum time.Duration
 			for _, s := range group {
-				sum += s.waited(phase)
+				sum += s.timeIn(phase)
 			}
 			fmt.Fprintf(table, "%.1f\t", sum.Seconds()*1000/float64(len(group)))
 		}
@@ -107,7 +107,7 @@ type collectionTrace struct {
 // collectionLine captures the start in seconds, and the milliseconds of the three phases.
 var collectionLine = regexp.MustCompile(`(?m)^gc \d+ @([\d.]+)s \d+%: ([\d.]+)\+([\d.]+)\+([\d.]+) ms clock.*\n`)
 
-// traceCollections must be called just before the agent starts.
+// traceCollections makes an agent trace its garbage collections. It must be called just before the agent starts.
 func (b *loadBench) traceCollections(agent *exec.Cmd) *collectionTrace {
 	file, err := os.Create(filepath.Join(b.t.TempDir(), "stderr"))
 	b.must(err)

@@ -75,7 +75,7 @@ type customer struct {
 	mu      sync.Mutex
 	ordered map[string]time.Time
 	ended   map[string]time.Time
-	events  map[string]map[string]string // event types, by video and webhook-id
+	events  map[string]map[string]string // event types, keyed by video ID and then by webhook-id
 }
 
 func (b *loadBench) newCustomer() *customer {

@@ -26,7 +26,7 @@ func (a *agent) collectors() []prometheus.Collector {
 		gauge("gangd_config_last_reload_successful", "0 if the last configuration reload failed, otherwise 1.",
 			func() float64 { return oneIf(cfg().status.ReloadError == "") }),
 		gauge("gangd_config_last_reload_success_timestamp_seconds", "Time of the last successful reload, or of the start.",
-			func() float64 { return float64(cfg().at.UnixMilli()) / 1000 }),
+			func() float64 { return float64(cfg().loadedAt.UnixMilli()) / 1000 }),
 		gauge("gangd_config_pending_restart_settings", "Changed settings that need a restart.",
 			func() float64 { return float64(len(cfg().status.NeedRestart)) }),
 		gauge("gangd_config_hash", "Hash of the settings in force. It should be the same on all agents.",
@@ -34,7 +34,7 @@ func (a *agent) collectors() []prometheus.Collector {
 	}
 }
 
-func recordingLoss(lost func() uint64) prometheus.Collector {
+func recordingLossCounter(lost func() uint64) prometheus.Collector {
 	return prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "gangd_record_lost_total", Help: "Events dropped from the recording because the disk was slow or failed. Present only with -record.",
 	}, func() float64 { return float64(lost()) })

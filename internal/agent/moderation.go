@@ -85,14 +85,14 @@ func (c *checkup) checkClassifier(ctx context.Context) {
 	}
 	if path := v.Classifier.TokenFile; path != "" {
 		if _, err := tokens.ReadSecret(path); err != nil {
-			c.classifier = []client.Finding{{Where: "gangd", Problem: "classifier: " + err.Error(), Advice: "correct the classifier's token_file"}}
+			c.classifierFindings = []client.Finding{{Where: "gangd", Problem: "classifier: " + err.Error(), Advice: "correct the classifier's token_file"}}
 		}
 	}
 	if v.Classifier.Service == "" {
 		return
 	}
 	if healthy, err := c.consul.Instances(ctx, v.Classifier.Service); err == nil && len(healthy) == 0 {
-		c.classifier = append(c.classifier, client.Finding{
+		c.classifierFindings = append(c.classifierFindings, client.Finding{
 			Where:   "gangd",
 			Problem: "the classifier's service " + v.Classifier.Service + " has no healthy instance in Consul, so no video is published",
 			Advice:  "check its Nomad job, and that the agents' Consul token may read the service; see docs/operate/moderation.md",

@@ -18,7 +18,7 @@ import (
 	"github.com/gangd/gangd/internal/video/moderation"
 )
 
-func TestIneffectiveModerationIsReported(t *testing.T) {
+func TestModeration_ReportsIneffectiveSettings(t *testing.T) {
 	classifier := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, `{"results": [{"flagged": false, "category_scores": {"hate": 0, "sexual": 0.6},
 			"category_applied_input_types": {"hate": [], "sexual": ["image"]}}]}`)
@@ -38,10 +38,10 @@ func TestIneffectiveModerationIsReported(t *testing.T) {
 	}
 	frame := media.Sample{JPEG: []byte("jpeg")}
 	if v, err := r.ReviewFrames(t.Context(), "", &moderation.Frames{Samples: []media.Sample{frame, frame}}); err != nil || !v.Flagged {
-		t.Errorf("a score above its threshold gives %+v, %v", v, err)
+		t.Errorf("verdict for a score above its threshold = %+v, %v; want flagged", v, err)
 	}
 	if strings.Contains(log.String(), "no text model") {
-		t.Errorf("frames say nothing of the text model:\n%s", &log)
+		t.Errorf("reviewing frames logged a warning about the text model:\n%s", &log)
 	}
 	for _, prompt := range []string{"a boat", "a ship"} {
 		if _, err := r.ReviewPrompt(t.Context(), "", prompt, nil); err != nil {
@@ -54,7 +54,7 @@ func TestIneffectiveModerationIsReported(t *testing.T) {
 		}
 	}
 	if found := checkModeration(cfg); len(found) != 1 || !strings.Contains(found[0].Problem, "has no rules") {
-		t.Errorf("doctor finds %+v", found)
+		t.Errorf("findings = %+v, want exactly one about the problem", found)
 	}
 }
 
@@ -90,8 +90,8 @@ func TestDoctor_ReportsUnusableClassifierToken(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "missing")
 	c := checkup{cfg: &config.Agent{Videos: &config.Videos{Classifier: &config.Classifier{TokenFile: path}}}}
 	c.checkClassifier(t.Context())
-	if len(c.classifier) != 1 || !strings.Contains(c.classifier[0].Problem, path) {
-		t.Errorf("doctor finds %+v", c.classifier)
+	if len(c.classifierFindings) != 1 || !strings.Contains(c.classifierFindings[0].Problem, path) {
+		t.Errorf("findings = %+v, want exactly one about the problem", c.classifierFindings)
 	}
 }
 
@@ -99,6 +99,6 @@ func TestDoctor_WarnsOfAClassifierOutage(t *testing.T) {
 	var report client.Report
 	checkValidation(&report, nil, nil, video.ValidationStatus{Outage: video.Outage{Cause: "connection refused"}})
 	if len(report.Warnings) != 1 || !strings.Contains(report.Warnings[0].Problem, "connection refused") {
-		t.Errorf("doctor reports %+v", report)
+		t.Errorf("report = %+v, want one warning about the outage", report)
 	}
 }

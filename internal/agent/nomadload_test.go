@@ -83,7 +83,7 @@ type nomadBench struct {
 	firstSilences float64
 }
 
-// TestLoadWithNomad starts cold with a backlog, submits at the specified rate, and kills the leader
+// TestLoadWithNomad starts with no lanes and a backlog of gangs, submits at specifiedRate, and kills the leader
 // halfway. docs/reference/performance.md has the flags of the full-size run.
 func TestLoadWithNomad(t *testing.T) {
 	if rpc := os.Getenv("GANGD_LOAD_NOMAD_RPC"); rpc != "" {
@@ -114,7 +114,7 @@ func TestLoadWithNomad(t *testing.T) {
 	for left := *loadRunning; left > 0; left -= 50 {
 		accepted = append(accepted, b.submitWithRetries(strings.Repeat(timedGang("background"), min(left, 50))).gangs...)
 	}
-	raw := b.writeRaw(*loadFor)
+	raw := b.measureRawWrites(*loadFor)
 	load.Go(func() {
 		callAtRate(specifiedRate, func() {
 			tier := "production"
@@ -139,7 +139,7 @@ func TestLoadWithNomad(t *testing.T) {
 	writes := <-raw
 	t.Logf("%d submissions outside the failover: %s%s; raw Consul write %s", len(outside), durations(outside), durations(outside).ratio(writes), writes)
 	t.Logf("where they waited:\n%s", b.breakdown(outside))
-	t.Logf("a frozen node was suspect after %v; healthy nodes were suspect %.0f times",
+	t.Logf("a frozen node was reported silent after %v; healthy nodes were reported silent %.0f times",
 		[]time.Duration(silences), b.firstSilences+b.metric(silentHosts)-float64(len(silences)))
 	t.Logf("overload mode started %d times", len(b.logLines("the agent is overloaded")))
 	t.Logf("%d gangs accepted; %s%s", len(accepted), b.resources(), b.warnings())
@@ -239,9 +239,9 @@ func newNomadBench(t *testing.T) *nomadBench {
 		before := ready
 		b.await("more nodes are ready", func() bool {
 			time.Sleep(500 * time.Millisecond) // faster scrapes would dominate the leader's CPU time
-			ready = b.ready()
+			ready = b.readyNodes()
 			return ready > before
-		}, b.unready)
+		}, b.describeUnreadyNodes)
 	}
 	b.address = follower
 	return b

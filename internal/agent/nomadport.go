@@ -64,17 +64,18 @@ func templateError(err error) error {
 	return err
 }
 
-// classifiedError has the message of an error from the Nomad client, and also matches the coordinator error kind.
+// classifiedError wraps an error from the Nomad client, and keeps its message. With errors.Is, it also matches kind,
+// which is one of the coordinator's errors.
 type classifiedError struct {
 	error
 	kind error
 }
 
 // Is reports whether target matches the coordinator error.
-func (f classifiedError) Is(target error) bool { return errors.Is(f.kind, target) }
+func (e classifiedError) Is(target error) bool { return errors.Is(e.kind, target) }
 
 // Unwrap returns the Nomad client's original error.
-func (f classifiedError) Unwrap() error { return f.error }
+func (e classifiedError) Unwrap() error { return e.error }
 
 // Watch implements leader.Nomad.
 func (p *nomadPort) Watch(ctx context.Context, observe func(msg.Input)) error {
@@ -99,13 +100,13 @@ func (p *nomadPort) inputs(e nomad.Event) []msg.Input {
 		return p.resyncInputs(e)
 	case nomad.NodeChanged:
 		if p.inPool(e.Node) {
-			return []msg.Input{msg.NodeChanged{Node: p.node(e.Node)}}
+			return []msg.Input{msg.NodeChanged{Node: p.nodeView(e.Node)}}
 		}
 		return []msg.Input{msg.NodeRemoved{ID: e.ID}}
 	case nomad.NodeGone:
 		return []msg.Input{msg.NodeRemoved{ID: e.ID}}
 	case nomad.AllocationChanged:
-		return []msg.Input{msg.LaneJobChanged{Job: allocation(e.Allocation)}}
+		return []msg.Input{msg.LaneJobChanged{Job: laneJobOfAllocation(e.Allocation)}}
 	case nomad.LaneBlocked:
 		return []msg.Input{msg.LaneBlocked{Lane: e.Lane, Reason: e.Reason, Mismatch: e.Mismatch}}
 	case nomad.LaneGone:
@@ -135,7 +136,7 @@ func (p *nomadPort) resyncInputs(e nomad.Resync) []msg.Input {
 	var nodes msg.NodesListed
 	for _, n := range e.Nodes {
 		if p.inPool(n) {
-			nodes.Nodes = append(nodes.Nodes, p.node(n))
+			nodes.Nodes = append(nodes.Nodes, p.nodeView(n))
 		}
 	}
 	// Templates come first, because the decisions that the node list triggers depend on them.
@@ -161,8 +162,8 @@ func (p *nomadPort) inPool(n nomad.Node) bool {
 	return p.pool == "" || p.pool == "all" || n.Pool == "" || n.Pool == p.pool
 }
 
-// node converts a Nomad node to the coordinator's view of it.
-func (p *nomadPort) node(n nomad.Node) msg.NodeView {
+// nodeView converts a Nomad node to the coordinator's view of it.
+func (p *nomadPort) nodeView(n nomad.Node) msg.NodeView {
 	v := msg.NodeView{
 		ID: n.ID, Name: n.Name, Class: n.Class, Domains: domainsOf(n, p.topology), OtherJobs: n.Foreign.Occupied,
 		Ready: n.Status == nomad.NodeReady, Down: n.Status == nomad.NodeDown, Eligible: n.Eligible, Draining: n.Draining,
@@ -175,7 +176,7 @@ func (p *nomadPort) node(n nomad.Node) msg.NodeView {
 		v.Versions = versionsOf(n)
 	}
 	for _, d := range n.Devices {
-		v.Devices[d.ID] = device(d)
+		v.Devices[d.ID] = gpuView(d)
 	}
 	return v
 }
@@ -190,8 +191,8 @@ func versionsOf(n nomad.Node) client.NodeVersions {
 	return versions
 }
 
-// device converts a GPU, using the attributes that gangd's device plugin reports.
-func device(d nomad.Device) msg.GPUView {
+// gpuView converts a GPU, using the attributes that gangd's device plugin reports.
+func gpuView(d nomad.Device) msg.GPUView {
 	number := func(name string) int { return int(d.Attributes[name].Int) }
 	numa := -1
 	if _, known := d.Attributes["numa_node"]; known {
@@ -209,13 +210,13 @@ func laneJob(l nomad.LaneJob) msg.LaneJob {
 	out := msg.LaneJob{Job: l.Job, Lane: l.Lane}
 	for _, child := range l.Children {
 		if child.Allocation != nil {
-			out = allocation(*child.Allocation)
+			out = laneJobOfAllocation(*child.Allocation)
 		}
 	}
 	return out
 }
 
-func allocation(a nomad.Allocation) msg.LaneJob {
+func laneJobOfAllocation(a nomad.Allocation) msg.LaneJob {
 	return msg.LaneJob{
 		Job: a.Job, Lane: a.Lane, Allocation: a.ID, Node: a.Node,
 		Ended: a.Ended(), Failed: a.Failed, Ending: a.DesiredStatus == nomad.DesiredStop, Lost: a.ClientStatus == nomad.ClientLost,

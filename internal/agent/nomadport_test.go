@@ -28,13 +28,13 @@ func TestResync_ReplaysMissedLaneEvents(t *testing.T) {
 		// event is the equivalent stream event, or nil if the stream would have reported only the allocation's state.
 		event nomad.Event
 	}{
-		"nothing is dispatched yet":            {nomad.LaneJob{}, nil},
-		"it runs":                              {nomad.LaneJob{Children: []nomad.Child{placed}}, nil},
-		"it has no place":                      {nomad.LaneJob{Children: []nomad.Child{blocked}}, nomad.LaneBlocked{Job: job, Lane: "0l", Reason: reason}},
-		"only another one has no place":        {nomad.LaneJob{Children: []nomad.Child{replaced}}, nil},
-		"it was stopped":                       {nomad.LaneJob{Gone: true, Children: []nomad.Child{placed}}, nomad.LaneGone{Job: job, Lane: "0l"}},
-		"it was stopped before it had a place": {nomad.LaneJob{Gone: true, Children: []nomad.Child{blocked}}, nomad.LaneGone{Job: job, Lane: "0l"}},
-		"its dispatched job was purged":        {nomad.LaneJob{Gone: true}, nomad.LaneGone{Job: job, Lane: "0l"}},
+		"nothing is dispatched yet":                {nomad.LaneJob{}, nil},
+		"the lane runs":                            {nomad.LaneJob{Children: []nomad.Child{placed}}, nil},
+		"the lane is blocked":                      {nomad.LaneJob{Children: []nomad.Child{blocked}}, nomad.LaneBlocked{Job: job, Lane: "0l", Reason: reason}},
+		"only a replacement allocation is blocked": {nomad.LaneJob{Children: []nomad.Child{replaced}}, nil},
+		"the job was stopped":                      {nomad.LaneJob{Gone: true, Children: []nomad.Child{placed}}, nomad.LaneGone{Job: job, Lane: "0l"}},
+		"the job was stopped while it was blocked": {nomad.LaneJob{Gone: true, Children: []nomad.Child{blocked}}, nomad.LaneGone{Job: job, Lane: "0l"}},
+		"the dispatched job was purged":            {nomad.LaneJob{Gone: true}, nomad.LaneGone{Job: job, Lane: "0l"}},
 	} {
 		p := &nomadPort{}
 		c.lane.Job = job
@@ -47,14 +47,14 @@ func TestResync_ReplaysMissedLaneEvents(t *testing.T) {
 		nodes, _ := all[0].(msg.NodesListed)
 		jobs, _ := all[1].(msg.LaneJobsListed)
 		if len(nodes.Nodes) != 1 || len(jobs.Jobs) != 1 || jobs.Jobs[0].Lane != "0l" {
-			t.Errorf("%s: first come %+v", name, all[:2])
+			t.Errorf("%s: first inputs = %+v, want the node list and the job list", name, all[:2])
 		}
 		var want []msg.Input
 		if c.event != nil {
 			want = p.inputs(c.event)
 		}
 		if got := all[2:]; len(got) != len(want) || len(got) > 0 && !reflect.DeepEqual(got, want) {
-			t.Errorf("%s: then come %+v, want %+v", name, got, want)
+			t.Errorf("%s: remaining inputs = %+v, want %+v", name, got, want)
 		}
 	}
 }
@@ -91,19 +91,19 @@ func TestAllocation_ConvertsItsStatus(t *testing.T) {
 			Ended: c.want.ended, Failed: c.want.failed, Ending: c.want.ending, Stopped: c.want.stopped, Lost: c.want.lost, Preempted: c.want.preempted,
 		}
 		if got != want {
-			t.Errorf("%s that should %s: %+v", c.client, c.desired, got)
+			t.Errorf("client status %s, desired status %s: wrong lane job %+v", c.client, c.desired, got)
 		}
 	}
 }
 
-func TestTemplatesComeBeforeTheNodes(t *testing.T) {
+func TestResync_ListsTemplatesBeforeNodes(t *testing.T) {
 	seen := nomad.TemplateChanged{Name: "wan", Version: 7}
 	all := (&nomadPort{}).inputs(nomad.Resync{Templates: []nomad.TemplateChanged{seen}})
 	if want := (msg.TemplateSeen{Name: "wan", Version: 7}); all[0] != want || len(all) != 3 {
-		t.Errorf("%+v", all)
+		t.Errorf("inputs = %+v, want the template first, and then two listings", all)
 	}
 	if all := (&nomadPort{}).inputs(seen); len(all) != 1 || all[0] != (msg.TemplateSeen{Name: "wan", Version: 7}) {
-		t.Errorf("a change: %+v", all)
+		t.Errorf("inputs for a changed template = %+v, want one TemplateSeen", all)
 	}
 }
 
@@ -117,11 +117,11 @@ func TestTemplateError_BlamesOnlyInvalidTemplates(t *testing.T) {
 		from := fmt.Errorf("open lane 0l: %w", c.from)
 		err := templateError(from)
 		if c.is != nil && !errors.Is(err, c.is) || errors.Is(err, c.isNot) || !errors.Is(err, c.from) || err.Error() != from.Error() {
-			t.Errorf("%v becomes %v", from, err)
+			t.Errorf("templateError(%v) = %v, which has the wrong class or message", from, err)
 		}
 	}
 	if templateError(nil) != nil {
-		t.Error("success becomes an error")
+		t.Error("templateError(nil) is not nil")
 	}
 }
 
@@ -141,11 +141,11 @@ func TestNode_ConvertsCPUAndMemory(t *testing.T) {
 	n := nomad.Node{ID: "n", CPUMHz: 4700, CoreMHz: 2400, MemoryMiB: 24_000, Foreign: nomad.Foreign{CPUMHz: 950, MemoryMiB: 2080, Devices: map[string]string{"GPU-0": "notebook"}}}
 	v := (&nomadPort{}).inputs(nomad.NodeChanged{Node: n})[0].(msg.NodeChanged).Node
 	if v.Capacity != (cluster.Room{CPUMHz: 4700, MemoryMiB: 24_000}) || v.CoreMHz != 2400 || v.Foreign != (cluster.Room{CPUMHz: 950, MemoryMiB: 2080}) || v.HeldBy["GPU-0"] != "notebook" {
-		t.Errorf("%+v becomes %+v", n, v)
+		t.Errorf("node %+v was converted to %+v, with the wrong CPU or memory", n, v)
 	}
 }
 
-func TestJobListCarriesItsAge(t *testing.T) {
+func TestResync_JobListCarriesItsAge(t *testing.T) {
 	inputs := (&nomadPort{}).inputs(nomad.Resync{Began: time.Now().Add(-time.Minute)})
 	if jobs, _ := inputs[1].(msg.LaneJobsListed); jobs.Age < time.Minute {
 		t.Errorf("a list requested a minute ago has the age %s", jobs.Age)

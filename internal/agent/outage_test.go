@@ -21,9 +21,9 @@ func TestOutage_GangsSurviveConsul(t *testing.T) {
 	b := newLoadBench(t)
 	b.simulateInProcess(4, videoWork{})
 	b.start()
-	b.await("all nodes are ready", func() bool { return b.ready() == 3 })
+	b.await("all nodes are ready", func() bool { return b.readyNodes() == 3 })
 	b.submitMany(2, longGang)
-	b.await("two gangs run", func() bool { return b.running() == 2 })
+	b.await("two gangs run", func() bool { return b.runningGangs() == 2 })
 	for _, way := range []struct {
 		name         string
 		stop, resume func()
@@ -31,7 +31,7 @@ func TestOutage_GangsSurviveConsul(t *testing.T) {
 		{"killed", b.consul.Kill, func() { b.must(b.consul.Restart()) }},
 		{"stopped", func() { b.must(b.consul.Suspend()) }, func() { b.must(b.consul.Resume()) }},
 	} {
-		accepted := b.running()
+		accepted := b.runningGangs()
 		way.stop()
 		b.await("submissions are refused", func() bool { return b.submitStatus(t) == http.StatusServiceUnavailable })
 		orders := b.cluster.orders.Load()
@@ -39,7 +39,7 @@ func TestOutage_GangsSurviveConsul(t *testing.T) {
 		// Wait longer than the lease, so that a surviving gang proves that its lease was renewed.
 		for until := time.Now().Add(link.Lease + time.Second); time.Now().Before(until); <-time.After(time.Second) {
 			if status := b.submitStatus(t); status != http.StatusServiceUnavailable {
-				t.Errorf("%s: a submission is answered with %d", way.name, status)
+				t.Errorf("%s: submission status = %d, want 503", way.name, status)
 			}
 		}
 		if now, _ := b.cluster.lanes(); now != opened || b.cluster.orders.Load() != orders {
@@ -48,7 +48,7 @@ func TestOutage_GangsSurviveConsul(t *testing.T) {
 		way.resume()
 		b.submitMany(1, longGang)
 		// The first refused submission may have been committed when Consul came back.
-		b.await("the next gang runs too", func() bool { n := b.running(); return n > accepted && n == len(b.list()) })
+		b.await("the next gang runs too", func() bool { n := b.runningGangs(); return n > accepted && n == len(b.listGangs()) })
 		b.checkRanOnce(t, way.name)
 	}
 }
@@ -63,17 +63,17 @@ func TestOutage_GangsSurviveNomad(t *testing.T) {
 	b := newLoadBench(t)
 	b.simulateInProcess(4, videoWork{})
 	b.start()
-	b.await("all nodes are ready", func() bool { return b.ready() == 3 })
+	b.await("all nodes are ready", func() bool { return b.readyNodes() == 3 })
 	b.submitMany(2, longGang)
-	b.await("two gangs run", func() bool { return b.running() == 2 })
+	b.await("two gangs run", func() bool { return b.runningGangs() == 2 })
 	b.cluster.setUnavailable(true)
 	b.submitMany(2, longGang)
 	b.await("lanes are not opened", func() bool {
-		return slices.ContainsFunc(b.list(), func(g ganginfo.Status) bool { return len(g.Why) > 0 })
+		return slices.ContainsFunc(b.listGangs(), func(g ganginfo.Status) bool { return len(g.Why) > 0 })
 	})
 	b.cluster.setUnavailable(false)
-	b.await("all run", func() bool { return b.running() == 4 })
-	for _, g := range b.list() {
+	b.await("all run", func() bool { return b.runningGangs() == 4 })
+	for _, g := range b.listGangs() {
 		if g.Failures > 0 {
 			t.Errorf("gang %s has failed %d times: %s", g.ID, g.Failures, g.Why)
 		}
@@ -103,7 +103,7 @@ func (b *loadBench) submitStatus(t *testing.T) int {
 	t.Helper()
 	r := b.submit(t.Context(), strings.Replace(longGang, "lasting", "refused", 1))
 	if r.status != http.StatusCreated && r.retryAfter == "" {
-		t.Errorf("it is answered with %d, and does not say when to come again", r.status)
+		t.Errorf("a submission got status %d without Retry-After", r.status)
 	}
 	return r.status
 }
@@ -111,7 +111,7 @@ func (b *loadBench) submitStatus(t *testing.T) int {
 // checkRanOnce requires that all accepted gangs are in their first attempt, and that each lane was opened once.
 func (b *loadBench) checkRanOnce(t *testing.T, when string) {
 	t.Helper()
-	all := b.list()
+	all := b.listGangs()
 	for _, g := range all {
 		if g.Attempt != 1 {
 			t.Errorf("%s: gang %s is %s at attempt %d: %s", when, g.ID, g.State, g.Attempt, g.Why)

@@ -41,7 +41,8 @@ func (c *checkup) recordOwnership(census *coordinator.Census) {
 	for id, run := range census.Orphans {
 		c.facts.Ownership.Orphans[id] = run.Gang
 	}
-	// Omit the nodes that such lanes occupy. The findings about the lanes cover them, and are repairable.
+	// Omit the nodes that are full only because of lanes without a record. The findings about those lanes already
+	// cover them, and are repairable.
 	c.facts.Nodes = slices.DeleteFunc(c.facts.Nodes, func(n client.NodeStatus) bool {
 		return n.State == client.NodeFull && slices.Contains(census.Withheld, n.ID)
 	})
@@ -64,6 +65,6 @@ func (c *checkup) confirmOrphans(ctx context.Context) {
 
 func (c *checkup) warnUnconfirmed(where, what string, err error) {
 	if err != nil {
-		c.skipped = append(c.skipped, client.Finding{Where: where, Problem: fmt.Sprintf("could not check for orphaned %s: %v", what, err), Advice: "run `gangd doctor` again"})
+		c.skippedChecks = append(c.skippedChecks, client.Finding{Where: where, Problem: fmt.Sprintf("could not check for orphaned %s: %v", what, err), Advice: "run `gangd doctor` again"})
 	}
 }

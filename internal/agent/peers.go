@@ -29,7 +29,7 @@ const (
 // checkAgents queries every agent's health directly, because the catalog can be wrong. A Consul agent that is cut off
 // from the servers leaves its checks passing, and one that has left the cluster removes its services.
 func (c *checkup) checkAgents(ctx context.Context) {
-	out := &c.facts.Consul
+	facts := &c.facts.Consul
 	registered, _ := c.consul.Agents(ctx) // errors are ignored, because Consul has just responded
 	configs, addresses, _ := loadStatuses(ctx, c.consul)
 	// A renamed agent leaves an old status with the same address.
@@ -39,19 +39,19 @@ func (c *checkup) checkAgents(ctx context.Context) {
 	for name, a := range registered {
 		addresses[name] = a.HTTPAddr
 	}
-	out.Agents = make([]doctor.Agent, len(addresses))
+	facts.Agents = make([]doctor.Agent, len(addresses))
 	var queries sync.WaitGroup
 	for i, name := range slices.Sorted(maps.Keys(addresses)) {
 		entry, listed := registered[name]
 		_, hasStatus := configs[name]
-		a := &out.Agents[i]
+		a := &facts.Agents[i]
 		*a = doctor.Agent{Name: name, Silent: listed && !entry.Alive, Expected: entry.Alive && hasStatus && (c.loop == nil || name != c.cfg.Name)}
 		queries.Go(func() { a.Health = awaitHealth(ctx, c.cfg.TLS, addresses[name], entry.Alive) })
 	}
 	queries.Wait()
 	maps.DeleteFunc(configs, func(name string, _ doctor.ConfigStatus) bool { return !registered[name].Alive })
-	out.Configs = configs
-	out.Idle = slices.ContainsFunc(out.Agents, func(a doctor.Agent) bool { return a.Name == out.Leader && a.Err == nil && !a.Leading })
+	facts.Configs = configs
+	facts.Idle = slices.ContainsFunc(facts.Agents, func(a doctor.Agent) bool { return a.Name == facts.Leader && a.Err == nil && !a.Leading })
 }
 
 // awaitHealth polls an agent's health for up to agentsTimeout, so that a startup or a failover is not mistaken for a fault.
@@ -111,6 +111,6 @@ func fetchHealth(ctx context.Context, tlsConfig config.TLS, address string) doct
 	return doctor.Health{ClockAhead: time.Until(at), Leading: body.Leading, Unready: body.Error.Message, Failing: doctor.Failing(body.Failing)}
 }
 
-func (a *agent) failing() client.FailingTasks {
+func (a *agent) failingTasks() client.FailingTasks {
 	return client.FailingTasks{Election: a.store.ElectionFailing(), Mirror: a.store.MirrorFailing(), Nomad: a.nomad.WatchFailing()}
 }

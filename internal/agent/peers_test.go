@@ -33,31 +33,31 @@ type faultyServer struct {
 }
 
 func newFaultyServer(t *testing.T, next http.Handler) *faultyServer {
-	b := new(faultyServer)
-	b.refused.Store(noRequest)
-	b.Server = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if b.refused.Load().(func(*http.Request) bool)(r) {
+	s := new(faultyServer)
+	s.refused.Store(noRequest)
+	s.Server = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if s.refused.Load().(func(*http.Request) bool)(r) {
 			http.Error(w, "refused by the test", http.StatusInternalServerError)
 			return
 		}
 		next.ServeHTTP(w, r)
 	}))
-	b.Config.ConnContext = func(ctx context.Context, _ net.Conn) context.Context {
-		b.connections.Add(1)
+	s.Config.ConnContext = func(ctx context.Context, _ net.Conn) context.Context {
+		s.connections.Add(1)
 		return ctx
 	}
-	b.Start()
-	t.Cleanup(b.Close)
-	return b
+	s.Start()
+	t.Cleanup(s.Close)
+	return s
 }
 
 func noRequest(*http.Request) bool    { return false }
 func everyRequest(*http.Request) bool { return true }
 
 // refuse makes the server refuse the matching requests. It also ends the requests in progress.
-func (b *faultyServer) refuse(which func(*http.Request) bool) {
-	b.refused.Store(which)
-	b.CloseClientConnections()
+func (s *faultyServer) refuse(which func(*http.Request) bool) {
+	s.refused.Store(which)
+	s.CloseClientConnections()
 }
 
 func emptyNomad(w http.ResponseWriter, r *http.Request) {
@@ -117,8 +117,9 @@ func TestDoctor_FaultsOfAFollower(t *testing.T) {
 	blobs := t.TempDir()
 	leader := startPeer(t, "first", server.Addr, blobs)
 	follower := startPeer(t, "second", server.Addr, blobs)
-	// reports waits until the findings that name the follower contain each text; without texts, until there are none.
-	reports := func(queried *peer, want ...string) {
+	// awaitFindings waits until the findings that name the follower contain each text. Without texts, it waits until
+	// there are no such findings.
+	awaitFindings := func(queried *peer, want ...string) {
 		t.Helper()
 		var got string
 		b.await(fmt.Sprintf("%s reports %q", queried.cfg.Name, want), func() bool {
@@ -133,34 +134,34 @@ func TestDoctor_FaultsOfAFollower(t *testing.T) {
 			return err == nil && !missing && (len(want) == 0) == (got == "")
 		}, func() string { return got })
 	}
-	inFlight := func(prefix string) func(*http.Request) bool {
+	pathHasPrefix := func(prefix string) func(*http.Request) bool {
 		return func(r *http.Request) bool { return strings.HasPrefix(r.URL.Path, prefix) }
 	}
-	reports(leader)
+	awaitFindings(leader)
 
-	// Nomad accepts 100 connections from a host.
+	// Nomad accepts only 100 connections from a host, so the doctor must reuse its connections.
 	const runs = 40
 	before := leader.nomad.connections.Load()
 	for range runs {
-		reports(leader)
+		awaitFindings(leader)
 	}
 	if opened := leader.nomad.connections.Load() - before; opened >= runs/2 {
 		t.Errorf("%d runs opened %d connections to Nomad", runs, opened)
 	}
 
 	// A Consul agent without servers still serves /v1/agent, and the catalog does not change.
-	follower.consul.refuse(func(r *http.Request) bool { return !inFlight("/v1/agent/")(r) })
-	reports(leader, "second: the agent could not take over from first")
-	reports(follower, "second cannot use Consul")
+	follower.consul.refuse(func(r *http.Request) bool { return !pathHasPrefix("/v1/agent/")(r) })
+	awaitFindings(leader, "second: the agent could not take over from first")
+	awaitFindings(follower, "second cannot use Consul")
 
 	// The follower finds the leader again, but can neither stand for election nor read the records.
-	follower.consul.refuse(inFlight("/v1/txn"))
+	follower.consul.refuse(pathHasPrefix("/v1/txn"))
 	follower.nomad.refuse(everyRequest)
 	b.await("the follower's tasks fail", func() bool {
 		ready, _ := follower.Ready(t.Context())
 		return ready.Failing == client.FailingTasks{Election: true, Mirror: true, Nomad: true}
 	})
-	reports(leader, "cannot stand for election", "copy of the records is stale", "cannot watch Nomad")
+	awaitFindings(leader, "cannot stand for election", "copy of the records is stale", "cannot watch Nomad")
 	follower.nomad.refuse(noRequest)
 
 	// A Consul agent that leaves takes its services out of the catalog. The status goes stale later.
@@ -178,13 +179,13 @@ func TestDoctor_FaultsOfAFollower(t *testing.T) {
 		b.must(err)
 		return kept
 	}
-	reports(leader, "second: the agent could not take over from first")
+	awaitFindings(leader, "second: the agent could not take over from first")
 	b.await("the status of a cut-off agent is kept", ageAndPrune)
 
 	follower.consul.refuse(noRequest)
-	reports(leader)
+	awaitFindings(leader)
 	follower.stop()
-	reports(leader)
+	awaitFindings(leader)
 	if ageAndPrune() {
 		t.Error("the stale status of a stopped agent was kept")
 	}

@@ -24,7 +24,7 @@ type publisher struct{ store *blob.Store }
 
 // Publish implements leader.Publisher.
 func (p publisher) Publish(ctx context.Context, key string, m msg.Manifest) (msg.Manifest, error) {
-	if err := p.findFiles(ctx, m); err != nil {
+	if err := p.checkFilesExist(ctx, m); err != nil {
 		return m, err
 	}
 	m, err := p.addDeliveries(ctx, m)
@@ -55,18 +55,21 @@ func (p publisher) addDeliveries(ctx context.Context, m msg.Manifest) (msg.Manif
 	if err := lookups.Wait(); err != nil {
 		return m, err
 	}
-	all := gang.Record{ID: m.Gang, Artifact: m.Artifact, Outputs: m.Outputs}
+	record := gang.Record{ID: m.Gang, Artifact: m.Artifact, Outputs: m.Outputs}
 	for _, o := range outputs {
-		if o != nil && all.AddOutput(*o) {
+		if o == nil {
+			continue
+		}
+		if record.AddOutput(*o) {
 			m.MoreOutput = true
 		}
 	}
-	m.Artifact = all.Artifact
-	m.Outputs = all.Outputs
+	m.Artifact = record.Artifact
+	m.Outputs = record.Outputs
 	return m, nil
 }
 
-// deliveredOutput returns nil for a member that has left only a checkpoint.
+// deliveredOutput returns the output that a member has uploaded. It returns nil for a member that uploaded only a checkpoint.
 func (p publisher) deliveredOutput(ctx context.Context, ref delivery.Ref) (*gang.Output, error) {
 	manifest, err := delivery.Read(ctx, p.store, ref)
 	switch {
@@ -91,16 +94,17 @@ func (p publisher) writeManifest(ctx context.Context, key string, m msg.Manifest
 	if !errors.As(err, &published) {
 		return m, err
 	}
-	var before msg.Manifest
-	if json.Unmarshal(published.Existing, &before) != nil || before.Gang != m.Gang {
-		return before, fmt.Errorf("%w: %w", msg.ErrPublished, err)
+	var existing msg.Manifest
+	if json.Unmarshal(published.Existing, &existing) != nil || existing.Gang != m.Gang {
+		return existing, fmt.Errorf("%w: %w", msg.ErrPublished, err)
 	}
-	return before, p.findFiles(ctx, before)
+	return existing, p.checkFilesExist(ctx, existing)
 }
 
-// findFiles checks that this agent can see the manifest's files, so that a gang cannot succeed with a result that
-// only its nodes can read. The error is retried like an outage, because this agent's mount may be the one at fault.
-func (p publisher) findFiles(ctx context.Context, m msg.Manifest) error {
+// checkFilesExist checks that this agent can see the manifest's files, so that a gang cannot succeed with a result
+// that only its nodes can read. The coordinator retries after an error, as in an outage, because this agent's mount
+// may be the one at fault.
+func (p publisher) checkFilesExist(ctx context.Context, m msg.Manifest) error {
 	files := []*gang.Artifact{m.Artifact, m.Thumbnail}
 	for _, o := range m.Outputs {
 		files = append(files, o.Artifact(m.Gang))
@@ -115,7 +119,8 @@ func (p publisher) findFiles(ctx context.Context, m msg.Manifest) error {
 	return explainMissing(lookups.Wait())
 }
 
-// explainMissing marks the error for an object that a node has stored, and that this agent cannot find.
+// explainMissing adds msg.ErrResultMissing and advice to a not-found error. Such an error means that this agent
+// cannot find an object that a node has stored.
 func explainMissing(err error) error {
 	if errors.Is(err, blob.ErrNotFound) {
 		return fmt.Errorf("%w: share one store between nodes and agents, and copy the node's files into it: %w", msg.ErrResultMissing, err)

@@ -26,7 +26,7 @@ func TestPublisher_WaitsForEveryFile(t *testing.T) {
 	}
 	for _, file := range []*gang.Artifact{m.Artifact, m.Thumbnail, m.Outputs[0].Artifact(id)} {
 		if _, err := (publisher{store}).Publish(t.Context(), key, m); !errors.Is(err, msg.ErrResultMissing) {
-			t.Fatalf("without %s: %v", file.Key, err)
+			t.Fatalf("Publish without %s = %v, want ErrResultMissing", file.Key, err)
 		}
 		if _, err := store.Stat(t.Context(), key); !errors.Is(err, blob.ErrNotFound) {
 			t.Fatalf("the manifest was written without %s: %v", file.Key, err)
@@ -36,12 +36,12 @@ func TestPublisher_WaitsForEveryFile(t *testing.T) {
 		}
 	}
 	if _, err := (publisher{store}).Publish(t.Context(), key, m); err != nil {
-		t.Errorf("with all files: %v", err)
+		t.Errorf("Publish with all files = %v, want nil", err)
 	}
 }
 
 // deliver stores the delivery of a member that wrote one file.
-func (s finalStore) deliver(u delivery.Upload) {
+func (s resultStore) deliver(u delivery.Upload) {
 	dir, err := os.OpenRoot(s.t.TempDir())
 	s.must(err)
 	s.must(dir.WriteFile("model", []byte{byte(u.Member)}, 0o644))
@@ -53,12 +53,12 @@ func (s finalStore) deliver(u delivery.Upload) {
 }
 
 func TestPublisher_WaitsForEveryDeliveryOfItsAttempt(t *testing.T) {
-	s := newFinalStore(t)
+	s := newResultStore(t)
 	const id, key = "a-00000000", "gangs/a-00000000.json"
 	m := msg.Manifest{Gang: id, Attempt: 2, Uploading: []int{2, 1}}
 	for _, ref := range []delivery.Ref{{Gang: id, Attempt: 1, Member: 1}, {Gang: id, Attempt: 2, Member: 2}, {Gang: id, Attempt: 2, Member: 1}} {
 		if _, err := (publisher{s.Store}).Publish(t.Context(), key, m); !errors.Is(err, msg.ErrNotUploaded) {
-			t.Fatalf("before %+v: %v", ref, err)
+			t.Fatalf("Publish before the upload of %+v = %v, want ErrNotUploaded", ref, err)
 		}
 		s.deliver(delivery.Upload{Ref: ref})
 	}
@@ -72,11 +72,11 @@ func TestPublisher_WaitsForEveryDeliveryOfItsAttempt(t *testing.T) {
 }
 
 func TestPublisher_RefusesFilesThatARestartMayHaveTruncated(t *testing.T) {
-	s := newFinalStore(t)
+	s := newResultStore(t)
 	const id, key = "a-00000000", "gangs/a-00000000.json"
 	s.deliver(delivery.Upload{Ref: delivery.Ref{Gang: id, Attempt: 1}, Unflushed: true})
 	_, err := (publisher{s.Store}).Publish(t.Context(), key, msg.Manifest{Gang: id, Attempt: 1, Uploading: []int{0}})
 	if !errors.Is(err, msg.ErrUploadDamaged) {
-		t.Errorf("got %v", err)
+		t.Errorf("Publish = %v, want ErrUploadDamaged", err)
 	}
 }

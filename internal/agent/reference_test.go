@@ -63,7 +63,7 @@ func TestReference_IsCurrent(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, c := range append(new(agent).collectors(), recordingLoss(nil)) {
+	for _, c := range append(new(agent).collectors(), recordingLossCounter(nil)) {
 		_ = own.Register(c) // cannot fail
 	}
 	want := fmt.Sprintf(strings.ReplaceAll(metricsPage, "~", "`"), cluster, own, alertTable(t))

@@ -18,20 +18,21 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// addModelRegistry makes the loop pin submissions, and run the registry in each term.
+// addModelRegistry makes the loop run the model registry during each term, and use it to pin the model and image
+// versions of submissions.
 func (a *agent) addModelRegistry(loop *leader.LoopConfig, log hclog.Logger) *registry.Registry {
 	port := registryPort{a}
 	models := registry.New(registry.Config{Load: port.load, Blobs: a.blobs, Cluster: port, Log: log})
-	others := loop.WhileLeading
+	runOtherServices := loop.WhileLeading
 	loop.Pinner = models
 	loop.Images = models
-	loop.WhileLeading = func(ctx context.Context, held leader.Term) {
+	loop.WhileLeading = func(ctx context.Context, term leader.Term) {
 		var running sync.WaitGroup
 		defer running.Wait()
-		if others != nil {
-			running.Go(func() { others(ctx, held) })
+		if runOtherServices != nil {
+			running.Go(func() { runOtherServices(ctx, term) })
 		}
-		models.Lead(ctx, held)
+		models.Lead(ctx, term)
 	}
 	return models
 }
@@ -81,7 +82,8 @@ func (p registryPort) CheckTemplate(ctx context.Context, name string) error {
 	return err
 }
 
-// TypicalGang implements registry.Cluster with the default request of the first video model that has these weights.
+// TypicalGang implements registry.Cluster. It returns the gang for a default request to the first video model that
+// has these weights. Without such a model, it returns a minimal spec.
 func (p registryPort) TypicalGang(name string) gang.Spec {
 	if videos := p.agent.videos; videos != nil {
 		for _, m := range videos.Catalog().Models {

@@ -9,7 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
-func TestModelWithoutVideosIsWarmedInAConfiguredTier(t *testing.T) {
+func TestTypicalGang_UsesConfiguredTierWithoutVideos(t *testing.T) {
 	for want, tiers := range map[string][]scheduler.Tier{
 		"production": {{Name: "interactive"}, {Name: "production"}, {Name: "background"}},
 		"batch":      {{Name: "urgent"}, {Name: "batch"}},

@@ -25,14 +25,14 @@ const moderationSetting = "videos.moderation"
 // loadedConfig is a configuration together with the files that it references. It is immutable once it is in effect.
 type loadedConfig struct {
 	*config.Agent
-	review *moderation.Reviewer // nil without a videos block
-	status doctor.ConfigStatus
-	at     time.Time
+	reviewer *moderation.Reviewer // nil if the configuration has no videos block
+	status   doctor.ConfigStatus
+	loadedAt time.Time
 }
 
 // prepareConfig does everything that can fail before a configuration takes effect.
 func prepareConfig(cfg *config.Agent, store *consul.Store, log hclog.Logger) (_ *loadedConfig, err error) {
-	out := &loadedConfig{Agent: cfg, at: time.Now()}
+	out := &loadedConfig{Agent: cfg, loadedAt: time.Now()}
 	out.status.Digests, err = cfg.Digests()
 	if err != nil {
 		return nil, err
@@ -41,11 +41,11 @@ func prepareConfig(cfg *config.Agent, store *consul.Store, log hclog.Logger) (_ 
 		if err := checkServing(cfg); err != nil {
 			return nil, err
 		}
-		out.review, err = newReviewer(cfg.Videos, store, log.Named("videos"))
+		out.reviewer, err = newReviewer(cfg.Videos, store, log.Named("videos"))
 		if err != nil {
 			return nil, err
 		}
-		out.status.Digests[moderationSetting] = out.review.Digest()
+		out.status.Digests[moderationSetting] = out.reviewer.Digest()
 	}
 	return out, nil
 }
@@ -95,10 +95,10 @@ func (r *reloader) run(ctx context.Context, signals <-chan os.Signal, load Confi
 
 func (r *reloader) reload(load ConfigLoader) {
 	if err := r.replace(load); err != nil {
-		kept := *r.config()
+		current := *r.config()
 		summary, detail := describeReloadError(err)
-		kept.status.ReloadError = summary
-		r.current.Store(&kept)
+		current.status.ReloadError = summary
+		r.current.Store(&current)
 		r.log.Error("reload failed; keeping the previous configuration", "error", detail)
 	}
 	select {

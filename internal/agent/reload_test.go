@@ -54,14 +54,14 @@ func (f *reloadFixture) change(name, text string) *loadedConfig {
 }
 
 func (f *reloadFixture) rejects(prompt string) bool {
-	verdict, err := f.config().review.ReviewPrompt(f.t.Context(), "a", prompt, nil)
+	verdict, err := f.config().reviewer.ReviewPrompt(f.t.Context(), "a", prompt, nil)
 	if err != nil {
 		f.t.Fatal(err)
 	}
 	return verdict.Flagged
 }
 
-func TestReloadIsAllOrNothing(t *testing.T) {
+func TestReload_IsAtomic(t *testing.T) {
 	f := newReloadFixture(t)
 	f.write("tenants.hcl", `tenant "a" { max_gpus = 8 }`)
 	got := f.change("policy", `category "animals" {`)
@@ -77,17 +77,17 @@ func TestReloadIsAllOrNothing(t *testing.T) {
 	}
 }
 
-func TestReloadErrorsGiveTheLineButNotItsText(t *testing.T) {
+func TestReload_ErrorsOmitSourceText(t *testing.T) {
 	f := newReloadFixture(t)
 	got := f.change("consul.hcl", `consul { tokn = "hunter2" }`)
 	for _, text := range []string{got.status.ReloadError, f.logged.String()} {
 		if !strings.Contains(text, "consul.hcl:1") || strings.Contains(text, "hunter2") {
-			t.Errorf("got %s", text)
+			t.Errorf("reload error = %s, want the line number but not the line's text", text)
 		}
 	}
 }
 
-func TestReloadReportsAPendingRestartUntilItIsReverted(t *testing.T) {
+func TestReload_ReportsPendingRestartUntilReverted(t *testing.T) {
 	f := newReloadFixture(t)
 	for range 2 {
 		got := f.change("log.hcl", "log_json = true\nlog_level = \"debug\"")
@@ -96,6 +96,6 @@ func TestReloadReportsAPendingRestartUntilItIsReverted(t *testing.T) {
 		}
 	}
 	if got := f.change("log.hcl", ""); len(got.status.NeedRestart) > 0 {
-		t.Errorf("status %+v", got.status)
+		t.Errorf("status = %+v, want no pending restart", got.status)
 	}
 }

@@ -49,7 +49,7 @@ type Options struct {
 	Version string
 	// Recorder, if set, records the scheduler's events and decisions. The caller closes it.
 	Recorder *replay.Writer
-	// Each signal on Reload makes the agent reload its configuration with LoadConfig.
+	// Reload delivers signals. On each one, the agent reloads its configuration with LoadConfig.
 	Reload     <-chan os.Signal
 	LoadConfig ConfigLoader
 }
@@ -90,7 +90,7 @@ func serveWith(ctx context.Context, cfg *config.Agent, client *nomad.Client, lan
 	defer a.deregister(ctx, log)
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error {
-		if err := a.storeID.establish(ctx); err != nil { // orders to nodes and the agent's status include the ID
+		if err := a.storeID.establish(ctx); err != nil { // this comes first, because orders to nodes and the agent's status include the ID
 			return err
 		}
 		go a.storeID.watch(ctx)
@@ -140,7 +140,7 @@ type agent struct {
 	loop    *leader.Loop
 	link    *link.Server
 	http    *api.Server
-	videos  *videoService // nil without a videos block
+	videos  *videoService // nil if the configuration has no videos block
 	// webhooks is shared with videos, if the video service is enabled.
 	webhooks webhookService
 	// reloader holds the current settings, whereas cfg keeps the settings from startup.
@@ -203,10 +203,10 @@ func newAgent(ctx context.Context, cfg *config.Agent, client *nomad.Client, lane
 	registry := prometheus.NewRegistry()
 	if recorder != nil { // a nil *Writer in an interface is not nil
 		loop.Recorder = recorder
-		registry.MustRegister(recordingLoss(recorder.Lost))
+		registry.MustRegister(recordingLossCounter(recorder.Lost))
 	}
 	// These services are created below, because they depend on the loop. The closures run only after that.
-	loop.WhileLeading = func(ctx context.Context, held leader.Term) { a.webhooks.Lead(ctx, held) }
+	loop.WhileLeading = func(ctx context.Context, term leader.Term) { a.webhooks.Lead(ctx, term) }
 	loop.Subscribers = func(ctx context.Context) ([]string, error) { return a.webhooks.Subscribers(ctx) }
 	if cfg.Videos != nil {
 		loop.Changed = func(id gang.ID) { a.videos.GangChanged(id) }
@@ -214,7 +214,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, client *nomad.Client, lane
 	models := a.addModelRegistry(&loop, log.Named("registry"))
 	a.addIndexers(&loop, log.Named("archive"))
 	runs := a.addLifetimes(&loop, log.Named("lifetime"))
-	leadHandles(&loop, handles)
+	addHandleService(&loop, handles)
 	a.loop = leader.NewLoop(loop)
 	registry.MustRegister(a.collectors()...)
 	if err := loop.Metrics.Register(registry); err != nil {
@@ -222,7 +222,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, client *nomad.Client, lane
 	}
 	options := api.Options{
 		Scheduler: apiScheduler{a.loop, a}, Blobs: blobObjects{a.blobs}, Registry: registry, Log: log.Named("http"), Levels: cfg.Topology.Levels,
-		Doctor: a.checkUp, Failing: a.failing, InFlight: cfg.Limits.SubmissionsInFlight,
+		Doctor: a.runDoctor, Failing: a.failingTasks, InFlight: cfg.Limits.SubmissionsInFlight,
 		Logs:    ranklog.Reader{Store: a.blobs, Retention: logRetention(cfg.Retention)},
 		Uploads: uploadsPort{a.uploads(), a}, Arrays: a.loop, Models: models, Runs: runs,
 		Reports: a.loop, Archive: &archive.Archive{Store: a.blobs}, History: historyPort{&archive.Archive{Store: a.blobs}, a.loop},

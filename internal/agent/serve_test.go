@@ -32,16 +32,16 @@ func TestAgent_AnnouncesTheLeaderToNodes(t *testing.T) {
 		address string
 		index   uint64
 	}{
-		"the news of the next leader comes before the end of the term": {func(a *agent, notify func(consul.Leadership)) {
+		"Consul reports the next leader before the term ends": {func(a *agent, notify func(consul.Leadership)) {
 			a.setLeading(true, term)
 			notify(other)
 			a.setLeading(false, gang.Sealed{})
 		}, false, other.LinkAddr, 0},
-		"the news of the last leader comes after the start of the term": {func(a *agent, notify func(consul.Leadership)) {
+		"Consul reports stale leadership after the term starts": {func(a *agent, notify func(consul.Leadership)) {
 			a.setLeading(true, term)
 			notify(consul.Leadership{})
 		}, true, "", term.Index},
-		"nobody leads": {func(a *agent, notify func(consul.Leadership)) { notify(consul.Leadership{}) }, false, "", 0},
+		"no leader": {func(a *agent, notify func(consul.Leadership)) { notify(consul.Leadership{}) }, false, "", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a := &agent{cfg: &config.Agent{Link: config.Link{Advertise: "10.0.0.1:4751"}}}
@@ -49,7 +49,7 @@ func TestAgent_AnnouncesTheLeaderToNodes(t *testing.T) {
 			c.events(a, a.setConsulLeader)
 			l := announcedLeader(t, a.link)
 			if l.Self != c.self || l.Address != c.address || l.Fence.GetIndex() != c.index {
-				t.Errorf("nodes are told %v", l)
+				t.Errorf("the wrong leader was announced to nodes: %v", l)
 			}
 		})
 	}
@@ -96,10 +96,10 @@ func TestPublisher_KeepsTheFirstResult(t *testing.T) {
 	others.Gang = "b-00000000"
 	for _, m := range []msg.Manifest{first, first, again} {
 		if published, err := (publisher{store}).Publish(t.Context(), key, m); !reflect.DeepEqual(published, first) || err != nil {
-			t.Errorf("after %+v there is %+v, %v", m, published, err)
+			t.Errorf("Publish(%+v) = %+v, %v; want the first manifest", m, published, err)
 		}
 	}
 	if _, err := (publisher{store}).Publish(t.Context(), key, others); !errors.Is(err, msg.ErrPublished) {
-		t.Errorf("another gang's manifest: %v", err)
+		t.Errorf("Publish over another gang's manifest = %v, want ErrPublished", err)
 	}
 }

@@ -27,7 +27,7 @@ type storeID struct {
 	consul *consul.Store
 	log    hclog.Logger
 
-	id atomic.Value // string
+	id atomic.Value // holds a string
 }
 
 func newStoreID(url string, store *consul.Store, log hclog.Logger) *storeID {
@@ -97,7 +97,8 @@ func recordedStoreID(ctx context.Context, store *consul.Store) string {
 	return id
 }
 
-// discover finds the ID at a first start or an upgrade. Only an installation without gangs gets a new store.
+// discover reads or creates the store's ID if Consul has none, as at the first start or after an upgrade. It creates
+// a new store only for an installation without gangs.
 func (s *storeID) discover(ctx context.Context) (string, error) {
 	gangs, err := s.consul.Load(ctx, gang.RecordKey(""))
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/store/blob/blobtest"
 )
 
-func TestStoreHangs(t *testing.T) {
+func TestAgent_SurvivesHungBlobStore(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs a real Consul")
 	}
@@ -22,16 +22,16 @@ func TestStoreHangs(t *testing.T) {
 	b := newLoadBench(t)
 	b.simulateInProcess(4, videoWork{})
 	b.start()
-	b.await("all nodes are ready", func() bool { return b.ready() == 3 })
+	b.await("all nodes are ready", func() bool { return b.readyNodes() == 3 })
 	b.submitMany(1, longGang)
-	b.await("the gang runs", func() bool { return b.running() == 1 })
+	b.await("the gang runs", func() bool { return b.runningGangs() == 1 })
 	id, err := os.ReadFile(filepath.Join(b.blobs, blob.IDKey))
 	b.must(err)
 	c, err := client.New(client.Config{Address: b.address})
 	b.must(err)
 
 	resume := blobtest.Hang(t, b.blobs)
-	_, logsErr := c.LogPage(ctx, string(b.list()[0].ID), client.LogQuery{})
+	_, logsErr := c.LogPage(ctx, string(b.listGangs()[0].ID), client.LogQuery{})
 	_, uploadErr := c.Upload(ctx, []byte("script"))
 	_, archivedErr := c.Gang(ctx, "archived-00000000")
 	for request, err := range map[string]error{"logs": logsErr, "upload": uploadErr, "status": archivedErr} {
@@ -60,7 +60,7 @@ func TestStoreHangs(t *testing.T) {
 		t.Errorf("after SIGTERM: %v", b.agent.ProcessState)
 	}
 	b.start()
-	b.await("it leads without the store", func() bool { return b.running() == 1 })
+	b.await("the restarted agent leads without the store", func() bool { return b.runningGangs() == 1 })
 
 	// The second agent's mount of the store works.
 	first := b.address

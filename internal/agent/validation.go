@@ -36,7 +36,7 @@ func (p decoderPort) Decoders() []validation.Node {
 }
 
 func validationSettings(loaded *loadedConfig) service.ValidationSettings {
-	s := service.ValidationSettings{Tiers: make(map[string]int), Limit: loaded.Videos.MaxValidating, Sampling: loaded.review.Sampling()}
+	s := service.ValidationSettings{Tiers: make(map[string]int), Limit: loaded.Videos.MaxValidating, Sampling: loaded.reviewer.Sampling()}
 	s.Sampling.Interval = loaded.Videos.SampleInterval
 	for _, tier := range loaded.Rules.Tiers {
 		s.Tiers[tier.Name] = tier.Priority
@@ -44,25 +44,26 @@ func validationSettings(loaded *loadedConfig) service.ValidationSettings {
 	return s
 }
 
-// checkValidation adds the problems that keep videos from being decoded, moderated or played to the doctor's report.
+// checkValidation adds findings and warnings to the doctor's report, for problems that keep videos from being
+// decoded, moderated or played. agentErr is the result of this agent's decoder self-test.
 func checkValidation(report *client.Report, agentErr error, hosts []link.Decoder, status video.ValidationStatus) {
-	var unable []string
+	var nonDecoding []string
 	for _, h := range hosts {
 		if h.Slots == 0 {
-			unable = append(unable, h.Name)
+			nonDecoding = append(nonDecoding, h.Name)
 		}
 	}
 	if agentErr != nil {
-		to := &report.Warnings
-		if len(unable) == len(hosts) && media.CheckDecoder() == nil { // a missing ffmpeg is only a warning, because the service may serve only GIFs
-			to = &report.Findings
+		section := &report.Warnings
+		if len(nonDecoding) == len(hosts) && media.CheckDecoder() == nil { // a missing ffmpeg is only a warning, because the service may serve only GIFs
+			section = &report.Findings
 		}
-		*to = append(*to, client.Finding{Where: "gangd", Problem: "this agent can validate only GIFs: " + agentErr.Error(),
+		*section = append(*section, client.Finding{Where: "gangd", Problem: "this agent can validate only GIFs: " + agentErr.Error(),
 			Advice: "install a working ffmpeg on every agent, for the videos that no node can decode"})
 	}
-	if len(unable) > 0 {
+	if len(nonDecoding) > 0 {
 		report.Warnings = append(report.Warnings, client.Finding{Where: "gangd",
-			Problem: fmt.Sprintf("%d of %d nodes do not validate videos, such as %s; other nodes or the leader do their work", len(unable), len(hosts), slices.Min(unable)),
+			Problem: fmt.Sprintf("%d of %d nodes do not validate videos, such as %s; other nodes or the leader do their work", len(nonDecoding), len(hosts), slices.Min(nonDecoding)),
 			Advice:  "upgrade their driver plugin, and install ffmpeg for all users on Nomad's PATH; Nomad's log there has the reason"})
 	}
 	for _, c := range status.Outage.Conditions() {
@@ -79,9 +80,9 @@ func checkValidation(report *client.Report, agentErr error, hosts []link.Decoder
 // the video is published.
 func (c *checkup) retainsResult(ctx context.Context, id gang.ID) bool {
 	videoID, isVideo := video.FromGangID(id)
-	if !isVideo || c.video == nil {
+	if !isVideo || c.getVideo == nil {
 		return !isVideo
 	}
-	v, err := c.video(ctx, videoID)
+	v, err := c.getVideo(ctx, videoID)
 	return err == nil && v.State == video.Succeeded && !v.Deleted && !v.FilesExpired(time.Now())
 }

@@ -25,8 +25,8 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// BenchmarkValidation measures the CPU time of a video from its request to its webhook. The unit "decodes" is the
-// leader's and the node's time over that of plain ffmpeg.
+// BenchmarkValidation measures the CPU time of a video from its request to its webhook. The unit "decodes" is the sum
+// of the leader's and the node's time, divided by the time of plain ffmpeg.
 func BenchmarkValidation(b *testing.B) {
 	for _, clip := range mediatest.Clips {
 		b.Run(clip.Name, func(b *testing.B) {
@@ -44,7 +44,7 @@ func benchmarkValidation(b *testing.B, clip mediatest.Clip, path string, batch i
 	decoder := new(recordingDecoder)
 	bench.simulateInProcess(nodes, bench.offerClip(clip, path, batch, decoder.decode))
 	bench.start()
-	bench.await("the nodes are ready", func() bool { return bench.ready() == nodes-1 }, bench.unready)
+	bench.await("the nodes are ready", func() bool { return bench.readyNodes() == nodes-1 }, bench.describeUnreadyNodes)
 	c := bench.newCustomer()
 
 	var plain time.Duration
@@ -59,8 +59,8 @@ func benchmarkValidation(b *testing.B, clip mediatest.Clip, path string, batch i
 	node := time.Duration(decoder.used.Load()).Seconds() / float64(b.N)
 	ffmpeg := plain.Seconds() / float64(b.N)
 
-	// During one real decode, the leader's heartbeats cost more than the video. So it is measured at the
-	// peak rate, which one machine reaches only by replaying the result.
+	// During one real decode, the leader's heartbeats cost more CPU time than the video. The leader is therefore
+	// measured at the peak rate, which one machine reaches only by replaying the decoder's result.
 	decoder.replay.Store(true)
 	before := bench.agentCPU()
 	callAtRate(15, c.order)
@@ -98,9 +98,9 @@ func (d *recordingDecoder) decode(ctx context.Context, job []byte, result io.Wri
 }
 
 func cpuWithChildren() (nanoseconds int64) {
-	for _, token := range []int{syscall.RUSAGE_SELF, syscall.RUSAGE_CHILDREN} {
+	for _, who := range []int{syscall.RUSAGE_SELF, syscall.RUSAGE_CHILDREN} {
 		var usage syscall.Rusage
-		_ = syscall.Getrusage(token, &usage) // the arguments are valid
+		_ = syscall.Getrusage(who, &usage) // the arguments are valid
 		nanoseconds += usage.Utime.Nano() + usage.Stime.Nano()
 	}
 	return nanoseconds

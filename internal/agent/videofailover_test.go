@@ -41,7 +41,7 @@ func TestVideoFailover(t *testing.T) {
 	secondLink := freeAddress(t)
 	b.simulateInProcess(*loadNodes, b.offerClip(clip, path, 8, b.replayDecode(clip, path)), secondLink)
 	b.start()
-	b.await("all nodes are ready", func() bool { return b.ready() == *loadNodes-1 }, b.unready)
+	b.await("all nodes are ready", func() bool { return b.readyNodes() == *loadNodes-1 }, b.describeUnreadyNodes)
 	leader := b.agent
 	leaderAddress := b.address
 	b.startFollower(secondLink)
@@ -63,7 +63,7 @@ func TestVideoFailover(t *testing.T) {
 	c.awaitEvents()
 	c.reportBacklog(started)
 	t.Logf("the second leader's decodes: %v on the origin, %v on other nodes, %v of its own; %s; nodes were up to %s late%s", b.metric(`place="origin"`),
-		b.metric(`place="other_node"`), b.metric(`place="agent"`), b.memory(), b.simulatorLag(), b.warnings())
+		b.metric(`place="other_node"`), b.metric(`place="agent"`), b.describeMemory(), b.simulatorLag(), b.warnings())
 	c.checkVideos()
 }
 

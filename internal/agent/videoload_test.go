@@ -56,7 +56,7 @@ func TestVideoLoad(t *testing.T) {
 	receiver := newSlowServer(t, time.Hour, "")
 	b.configure(fmt.Sprintf(videoLoadConfig, classifier.URL))
 	b.start()
-	b.await("all nodes are ready", func() bool { return b.ready() == *loadNodes-1 }, b.unready)
+	b.await("all nodes are ready", func() bool { return b.readyNodes() == *loadNodes-1 }, b.describeUnreadyNodes)
 	b.await("a receiver hangs", func() bool {
 		b.cancelVideo(b.requestVideo(receiver.URL).id) // triggers a webhook
 		return receiver.requests.Load() > 0
@@ -144,7 +144,7 @@ func (b *loadBench) videosAtRate(rate int, webhook string) {
 	var cancelled sync.WaitGroup
 	refused := make(map[int]int)
 	withoutRetryAfter := 0 // refusals without a Retry-After header
-	raw := b.writeRaw(*loadFor)
+	raw := b.measureRawWrites(*loadFor)
 	callAtRate(rate, func() {
 		a := b.requestVideo(webhook)
 		mu.Lock()
@@ -164,9 +164,9 @@ func (b *loadBench) videosAtRate(rate int, webhook string) {
 	cancelled.Wait()
 	writes := <-raw
 	b.t.Logf("%d videos/s: %d acknowledged, refused %v\n  raw Consul write %s\n  acknowledged     %s%s\n  %s%s", rate, len(acknowledged), refused,
-		writes, acknowledged, acknowledged.ratio(writes), b.memory(), b.warnings())
+		writes, acknowledged, acknowledged.ratio(writes), b.describeMemory(), b.warnings())
 	if withoutRetryAfter > 0 || len(acknowledged) == 0 {
-		b.t.Errorf("at %d/s %d videos were refused for good", rate, withoutRetryAfter)
+		b.t.Errorf("at %d/s, %d videos were refused without Retry-After, or none was accepted", rate, withoutRetryAfter)
 	}
 	b.checkRefusals(refused, rate > specifiedRate)
 }

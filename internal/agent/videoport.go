@@ -56,7 +56,7 @@ func newVideoService(reloader *reloader, loop *leader.Loop, pinner service.Pinne
 
 func videoSettings(loaded *loadedConfig) service.Settings {
 	cfg := loaded.Videos
-	return service.Settings{Catalog: cfg.Catalog, Review: reviewer{loaded.review}, Validation: validationSettings(loaded), Machine: video.Config{
+	return service.Settings{Catalog: cfg.Catalog, Review: reviewer{loaded.reviewer}, Validation: validationSettings(loaded), Machine: video.Config{
 		Limits: cfg.Limits, MaxLive: cfg.MaxLive, MaxEnded: cfg.MaxEnded, Retention: cfg.Keep,
 		ModerationWait: cfg.ModerationWait, ChargeCancelled: cfg.ChargeCancelled, NextSend: webhook.Next,
 	}}
@@ -104,13 +104,13 @@ func (r reviewer) Prompt(ctx context.Context, tenant, text string, content []byt
 	if errors.Is(err, moderation.ErrText) {
 		return video.Verdict{Flagged: true, Categories: []string{"unreadable"}}, nil // a retry could not read the text either
 	}
-	return verdict(&found), notModerated(err)
+	return videoVerdict(&found), notModerated(err)
 }
 
 // Frames implements service.Reviewer.
 func (r reviewer) Frames(ctx context.Context, tenant string, frames *moderation.Frames) (video.Verdict, error) {
 	found, err := r.ReviewFrames(ctx, tenant, frames)
-	return verdict(&found), notModerated(err)
+	return videoVerdict(&found), notModerated(err)
 }
 
 func notModerated(err error) error {
@@ -120,6 +120,6 @@ func notModerated(err error) error {
 	return fmt.Errorf("%w: %w", video.ErrNotModerated, err)
 }
 
-func verdict(v *moderation.Verdict) video.Verdict {
+func videoVerdict(v *moderation.Verdict) video.Verdict {
 	return video.Verdict{Flagged: v.Flagged, Categories: v.Categories, Scores: v.Scores, Policy: v.Policy, Image: v.Image || len(v.Matches) > 0, Frames: v.Frames}
 }

@@ -29,6 +29,6 @@ func TestReload_ServingSettings(t *testing.T) {
 		}
 	}
 	if got := (videoService{settings: f.reloader}).Serving(); !slices.Equal(got.Origins, []string{"https://app.example"}) || got.PresignFor != 0 {
-		t.Errorf("in force: %+v", got)
+		t.Errorf("serving settings = %+v, want those of the last valid reload", got)
 	}
 }

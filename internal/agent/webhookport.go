@@ -48,7 +48,7 @@ type webhookSender struct {
 }
 
 // Send delivers one event. The full error goes only to the log, because it may reveal details of the internal network.
-func (m webhookSender) Send(ctx context.Context, s video.Send) video.SendResult {
+func (w webhookSender) Send(ctx context.Context, s video.Send) video.SendResult {
 	to := webhook.Endpoint{URL: s.URL}
 	for _, text := range s.Secrets {
 		secret, err := webhook.ParseSecret(text)
@@ -58,13 +58,13 @@ func (m webhookSender) Send(ctx context.Context, s video.Send) video.SendResult 
 		to.Secrets = append(to.Secrets, secret)
 	}
 	d := &s.Delivery
-	r := m.sender.Send(ctx, to, webhook.Message{ID: d.Event, Created: time.UnixMilli(d.Created), Body: []byte(d.Body)}, time.Now())
+	r := w.sender.Send(ctx, to, webhook.Message{ID: d.Event, Created: time.UnixMilli(d.Created), Body: []byte(d.Body)}, time.Now())
 	out := video.SendResult{
 		Delivered: r.Outcome == webhook.Delivered, Gone: r.Outcome == webhook.Gone, Permanent: r.Outcome == webhook.Refused,
 		Busy: errors.Is(r.Err, webhook.ErrBusy), Status: r.Status, RetryAfter: r.RetryAfter,
 	}
 	if !out.Delivered && !out.Busy {
-		m.log.Debug("webhook delivery failed", "delivery", d.ID, "attempt", d.Attempts+1, "status", r.Status, "error", r.Err)
+		w.log.Debug("webhook delivery failed", "delivery", d.ID, "attempt", d.Attempts+1, "status", r.Status, "error", r.Err)
 		out.Err = r.Summary()
 	}
 	return out

@@ -44,6 +44,6 @@ func TestWebhooks_WorkWithoutVideos(t *testing.T) {
 	b.await("the event arrives", func() bool { return received.Load() != nil })
 	event := received.Load()
 	if event.Type != client.EventGangEnded || event.Data.Name != "short" || event.Data.State != "succeeded" {
-		t.Errorf("the event is %+v", event)
+		t.Errorf("event = %+v, want the success of the gang \"short\"", event)
 	}
 }

@@ -10,7 +10,7 @@ import (
 // Scope restricts a tenant token to one API. The empty scope allows both.
 type Scope string
 
-// The scopes.
+// The valid values of Scope.
 const (
 	// ScopeVideos covers videos, their models, their webhooks and usage.
 	ScopeVideos Scope = "videos"

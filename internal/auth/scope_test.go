@@ -26,7 +26,7 @@ func TestToken_InvalidScope(t *testing.T) {
 		{Role: Tenant, Tenant: "acme", Scope: "video"}, {Role: Operator, Scope: ScopeVideos}, {Role: Viewer, Scope: ScopeGangs}, {Role: Node, Scope: ScopeGangs},
 	} {
 		if token.Validate() == nil {
-			t.Errorf("%+v is valid", token)
+			t.Errorf("Validate accepted %+v", token)
 		}
 	}
 }

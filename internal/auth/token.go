@@ -18,7 +18,7 @@ import (
 // Role determines what the holder of a token may do.
 type Role string
 
-// The roles.
+// The valid values of Role.
 const (
 	// Operator has full access to the HTTP API.
 	Operator Role = "operator"
@@ -120,8 +120,8 @@ func hashOf(salt []byte, randomPart string) []byte {
 var secretPattern = regexp.MustCompile(fmt.Sprintf(`^%s([0-9a-v]{%d})_([0-9a-v]{%d})$`,
 	secretPrefix, encoding.EncodedLen(idBytes), encoding.EncodedLen(secretBytes)))
 
-// parse splits a secret into the token's ID and the random part.
-func parse(secret string) (id, randomPart string, ok bool) {
+// parseSecret splits a secret into the token's ID and the random part.
+func parseSecret(secret string) (id, randomPart string, ok bool) {
 	if m := secretPattern.FindStringSubmatch(secret); m != nil {
 		return m[1], m[2], true
 	}
@@ -174,7 +174,7 @@ var dummyRecord = Record{Salt: make([]byte, saltBytes), Hash: make([]byte, sha25
 
 // Check returns the token that the secret belongs to, or ErrUnknown.
 func (t Table) Check(secret string, now time.Time) (Token, error) {
-	id, randomPart, ok := parse(secret)
+	id, randomPart, ok := parseSecret(secret)
 	if !ok {
 		return Token{}, ErrUnknown
 	}
@@ -190,7 +190,7 @@ func (t Table) Check(secret string, now time.Time) (Token, error) {
 
 // IsSecret reports whether the text has the form of a secret.
 func IsSecret(text string) bool {
-	_, _, ok := parse(text)
+	_, _, ok := parseSecret(text)
 	return ok
 }
 

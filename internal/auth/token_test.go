@@ -26,28 +26,28 @@ func TestCheck_AcceptsOnlyTheExactSecret(t *testing.T) {
 	table := NewTable([]Record{acme, other})
 	before := noon.Add(-time.Millisecond)
 	if got, err := table.Check(secret, before); err != nil || got != acme.Token {
-		t.Fatalf("its own secret gives %+v, %v", got, err)
+		t.Fatalf("Check of the correct secret = %+v, %v; want the token", got, err)
 	}
 	randomPart := secret[strings.LastIndex(secret, "_")+1:]
 	for name, c := range map[string]struct {
 		secret string
 		at     time.Time
 	}{
-		"nothing":                          {"", before},
-		"its ID":                           {acme.ID, before},
-		"its hash":                         {secretPrefix + acme.ID + "_" + string(acme.Hash), before},
-		"the hash in the secret's letters": {secretPrefix + acme.ID + "_" + encode(acme.Hash), before},
-		"without its last letter":          {secret[:len(secret)-1], before},
-		"with a letter more":               {secret + "0", before},
-		"another last letter":              {secret[:len(secret)-1] + "v", before},
-		"in capitals":                      {strings.ToUpper(secret), before},
-		"with a line's end":                {secret + "\n", before},
-		"the other's words":                {secretPrefix + acme.ID + "_" + otherSecret[len(otherSecret)-len(randomPart):], before},
-		"an ID that there is not":          {secretPrefix + "00000000_" + randomPart, before},
-		"once it has expired":              {secret, noon},
+		"empty":                       {"", before},
+		"the token's ID":              {acme.ID, before},
+		"the raw hash":                {secretPrefix + acme.ID + "_" + string(acme.Hash), before},
+		"the encoded hash":            {secretPrefix + acme.ID + "_" + encode(acme.Hash), before},
+		"last character missing":      {secret[:len(secret)-1], before},
+		"extra character":             {secret + "0", before},
+		"wrong last character":        {secret[:len(secret)-1] + "v", before},
+		"uppercase":                   {strings.ToUpper(secret), before},
+		"trailing newline":            {secret + "\n", before},
+		"another token's random part": {secretPrefix + acme.ID + "_" + otherSecret[len(otherSecret)-len(randomPart):], before},
+		"unknown ID":                  {secretPrefix + "00000000_" + randomPart, before},
+		"expired":                     {secret, noon},
 	} {
 		if got, err := table.Check(c.secret, c.at); !errors.Is(err, ErrUnknown) || got != (Token{}) {
-			t.Errorf("%s: %+v, %v", name, got, err)
+			t.Errorf("%s: Check = %+v, %v; want ErrUnknown", name, got, err)
 		}
 	}
 }
@@ -57,14 +57,14 @@ func TestRecord_OmitsTheSecret(t *testing.T) {
 	encoded := gang.Encode(r)
 	randomPart := strings.TrimPrefix(secret, secretPrefix+r.ID+"_")
 	if bytes.Contains(encoded, []byte(randomPart)) || bytes.Contains(encoded, bytes.Repeat([]byte{3}, secretBytes)) {
-		t.Errorf("%s holds %s", encoded, randomPart)
+		t.Errorf("the record %s contains the secret %s", encoded, randomPart)
 	}
 	decoded, err := Decode(Key(r.ID), encoded)
 	if err != nil || !bytes.Equal(decoded.Hash, r.Hash) || decoded.Token != r.Token {
-		t.Errorf("%+v, %v", decoded, err)
+		t.Errorf("Decode = %+v, %v; want the original record", decoded, err)
 	}
 	if again, _ := newTestToken(4, Token{Role: Node, Node: "dgx-07"}); bytes.Equal(again.Salt, r.Salt) {
-		t.Error("two records have one salt")
+		t.Error("two records have the same salt")
 	}
 }
 
@@ -72,12 +72,12 @@ func TestRecord_OmitsTheSecret(t *testing.T) {
 func TestDecode_RejectsCorruptRecords(t *testing.T) {
 	r, _ := newTestToken(5, Token{Role: Operator})
 	for name, corrupt := range map[string]func(*Record) string{
-		"another's key":       func(*Record) string { return "tokens/00000000" },
-		"no hash":             func(r *Record) string { r.Hash = nil; return Key(r.ID) },
-		"a short salt":        func(r *Record) string { r.Salt = r.Salt[:3]; return Key(r.ID) },
-		"a role there is not": func(r *Record) string { r.Role = "root"; return Key(r.ID) },
-		"a tenant of no name": func(r *Record) string { r.Role = Tenant; return Key(r.ID) },
-		"a later schema":      func(r *Record) string { r.Version = 2; return Key(r.ID) },
+		"another token's key":           func(*Record) string { return "tokens/00000000" },
+		"no hash":                       func(r *Record) string { r.Hash = nil; return Key(r.ID) },
+		"a short salt":                  func(r *Record) string { r.Salt = r.Salt[:3]; return Key(r.ID) },
+		"unknown role":                  func(r *Record) string { r.Role = "root"; return Key(r.ID) },
+		"tenant token without a tenant": func(r *Record) string { r.Role = Tenant; return Key(r.ID) },
+		"a later schema":                func(r *Record) string { r.Version = 2; return Key(r.ID) },
 	} {
 		corrupted := r
 		key := corrupt(&corrupted)
@@ -107,12 +107,12 @@ func TestStillValid_RejectsRevokedOrChangedTokens(t *testing.T) {
 	r, _ := newTestToken(6, Token{Role: Tenant, Tenant: "acme", Expires: gang.Millis(noon)})
 	table := NewTable([]Record{r})
 	if !table.StillValid(r.Token, noon.Add(-time.Second)) {
-		t.Error("it does not stand")
+		t.Error("StillValid rejects an unchanged token")
 	}
 	other := r.Token
 	other.Tenant = "else"
 	if table.StillValid(r.Token, noon) || table.StillValid(other, noon.Add(-time.Second)) || NewTable(nil).StillValid(r.Token, noon.Add(-time.Second)) {
-		t.Error("it stands though it is expired, another, or revoked")
+		t.Error("StillValid accepts an expired, changed or revoked token")
 	}
 }
 
@@ -130,6 +130,6 @@ func TestCheck_DoesTheSameWorkForWrongAndUnknownTokens(t *testing.T) {
 	wrong := secret[:len(secret)-1] + "v"
 	unknown := strings.Replace(wrong, record.ID, "00000000", 1)
 	if a, b := work(wrong), work(unknown); a != b {
-		t.Errorf("a token that there is takes %v allocations, one that there is not %v", a, b)
+		t.Errorf("checking a known ID takes %v allocations, and an unknown ID %v; want the same", a, b)
 	}
 }

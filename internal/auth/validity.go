@@ -5,8 +5,9 @@ import "time"
 const (
 	// warnBefore is how long before its expiry a credential is reported.
 	warnBefore = 14 * 24 * time.Hour
-	// shortLived credentials are renewed by automation, and would otherwise always be reported.
-	shortLived = 25 * time.Hour
+	// shortLifetime is the longest lifetime for which warnBefore does not apply. Such credentials are renewed by
+	// automation, and would otherwise always be reported.
+	shortLifetime = 25 * time.Hour
 )
 
 // Validity is a credential's lifetime in Unix milliseconds. Until is 0 if it does not expire.
@@ -15,11 +16,11 @@ type Validity struct {
 	Until int64 `json:"until_ms,omitempty"`
 }
 
-// Expiring reports whether the credential should have been replaced by now: it has less than 14
-// days left or, if it was issued for a day or less, a quarter of its lifetime.
+// Expiring reports whether the credential should have been replaced by now. That is normally when it has less than 14
+// days left. A credential that was issued for a day or less is expiring in the last quarter of its lifetime.
 func (v Validity) Expiring(now time.Time) bool {
 	margin := warnBefore.Milliseconds()
-	if life := v.Until - v.From; life <= shortLived.Milliseconds() {
+	if life := v.Until - v.From; life <= shortLifetime.Milliseconds() {
 		margin = life / 4
 	}
 	return v.Until != 0 && v.Until-now.UnixMilli() < margin
@@ -65,7 +66,7 @@ func (t Token) Credential() Credential {
 	if t.Name != "" {
 		c.Name += " (" + t.Name + ")"
 	}
-	if t.Role == Node { // an expired node token takes nodes out of service, however short its lifetime
+	if t.Role == Node { // always warn 14 days ahead, because an expired node token takes nodes out of service
 		c.Kind = NodeToken
 		c.From = 0
 	}

@@ -18,7 +18,7 @@ func TestToken_Expiring(t *testing.T) {
 		"expired":                  {Viewer, 300 * day, -day, true},
 		"short-lived":              {Tenant, 16 * time.Hour, 8 * time.Hour, false},
 		"short-lived, not renewed": {Tenant, 20 * time.Hour, 4 * time.Hour, true},
-		"short-lived, of a node":   {Node, 0, time.Hour, true},
+		"short-lived node token":   {Node, 0, time.Hour, true},
 	} {
 		token := Token{Role: c.role, Created: now.Add(-c.age).UnixMilli(), Expires: now.Add(c.left).UnixMilli()}
 		if got := token.Credential().Expiring(now); got != c.want {

@@ -37,26 +37,27 @@ type block struct {
 	fields map[string]any
 }
 
-// at returns the path of a field, or of the block itself for "".
-func (b block) at(field string) string {
+// pathOf returns the path of a field for use in a Finding. If field is empty, it returns the path of the block itself.
+func (b block) pathOf(field string) string {
 	path := strings.Join(slices.DeleteFunc([]string{b.path, hclName(field)}, func(s string) bool { return s == "" }), " > ")
 	return cmp.Or(path, "job")
 }
 
+// refuse records that a gang cannot support a field, which makes the translation fail.
 func (b block) refuse(field, format string, args ...any) {
-	b.refusals = append(b.refusals, Finding{b.at(field), fmt.Sprintf(format, args...)})
+	b.refusals = append(b.refusals, Finding{b.pathOf(field), fmt.Sprintf(format, args...)})
 }
 
 // note records a difference from Nomad in something that the job uses.
 func (b block) note(field, format string, args ...any) {
-	if f := (Finding{b.at(field), fmt.Sprintf(format, args...)}); !slices.Contains(b.notes, f) {
+	if f := (Finding{b.pathOf(field), fmt.Sprintf(format, args...)}); !slices.Contains(b.notes, f) {
 		b.notes = append(b.notes, f)
 	}
 }
 
 // caveat records a difference from Nomad that matters only if the program relies on it, which the job does not show.
 func (b block) caveat(field, format string, args ...any) {
-	b.caveats = append(b.caveats, Finding{b.at(field), fmt.Sprintf(format, args...)})
+	b.caveats = append(b.caveats, Finding{b.pathOf(field), fmt.Sprintf(format, args...)})
 }
 
 // noteIf records a note if the job uses the feature, and otherwise a caveat.
@@ -95,10 +96,11 @@ func (s *scalar) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-func (b block) text(field string) string { return string(take[scalar](b, field)) }
+// takeString removes a field and returns its value as a string.
+func (b block) takeString(field string) string { return string(take[scalar](b, field)) }
 
-// texts removes a list of strings. It returns nil if the field is absent.
-func (b block) texts(field string) []string {
+// takeStrings removes a field and returns its value as a list of strings. It returns nil if the field is absent.
+func (b block) takeStrings(field string) []string {
 	values := take[[]scalar](b, field)
 	if values == nil {
 		return nil
@@ -110,8 +112,9 @@ func (b block) texts(field string) []string {
 	return texts
 }
 
-// children removes a field that holds one block or a list of them. The label is the field that names each, or "".
-func (b block) children(field, label string) []block {
+// takeBlocks removes a field that holds one block or a list of them, and returns the blocks. label is the field that
+// holds each block's name, or "" if the blocks have no names.
+func (b block) takeBlocks(field, label string) []block {
 	raw := b.fields[field]
 	delete(b.fields, field)
 	list, isList := raw.([]any)
@@ -125,7 +128,7 @@ func (b block) children(field, label string) []block {
 			b.refuse(field, "must be a block")
 			continue
 		}
-		child := block{b.findings, b.at(field), fields}
+		child := block{b.findings, b.pathOf(field), fields}
 		if name, ok := fields[label].(string); ok {
 			child.path += fmt.Sprintf(" %q", name)
 		}
@@ -141,7 +144,8 @@ func (b block) drop(fields ...string) {
 	}
 }
 
-// finish notes the remaining fields whose purpose gangd serves in its own way, and refuses all others.
+// finish handles the fields that were not translated. It records a note for a field that gangd replaces with its own
+// mechanism (see Substitutes), and refuses every other field that is set.
 func (b block) finish() {
 	for _, field := range slices.Sorted(maps.Keys(b.fields)) {
 		name := hclName(field)
@@ -167,7 +171,7 @@ func isUnset(value any) bool {
 	return value == nil || value == "" || value == false || value == json.Number("0")
 }
 
-// hclNames are the names in a job file that do not follow from those of Nomad's JSON.
+// hclNames maps the field names in Nomad's JSON to the names in a job file, where converting to snake case is not enough.
 var hclNames = map[string]string{
 	"Actions": "action", "Affinities": "affinity", "Artifacts": "artifact", "Constraints": "constraint", "DestPath": "destination",
 	"Devices": "device", "DiskMB": "disk", "DynamicPorts": "port", "EmbeddedTmpl": "data", "Identities": "identity", "LogConfig": "logs",

@@ -9,39 +9,39 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// executable translates the config of exec and raw_exec, whose tasks start in the task directory.
-func (t *translation) executable(config block, driver string) {
-	command := t.path(config.text("command"), config, "command")
+// translateExecConfig translates the config of exec and raw_exec, whose tasks start in the task directory.
+func (t *translation) translateExecConfig(config block, driver string) {
+	command := t.path(config.takeString("command"), config, "command")
 	if command == "" {
 		config.refuse("command", "is required")
 	}
 	if driver == "exec" && strings.HasPrefix(command, "/local/") {
 		command = command[1:]
 	}
-	for i, file := range t.context.Files { // Nomad looks here before PATH, and makes the file executable
+	for i, file := range t.jobspec.Files { // Nomad looks here before PATH, and makes the file executable
 		if file.Destination == path.Join("local", command) || file.Destination == path.Join(".", command) {
 			command = "./" + file.Destination
-			t.context.Files[i].Mode = file.Mode | 0o555
+			t.jobspec.Files[i].Mode = file.Mode | 0o555
 		}
 	}
 	if t.env.values["PATH"] != "" && !strings.Contains(command, "/") {
 		config.note("command", "gangd searches the PATH in env, whereas Nomad searches the node's")
 	}
 	args := t.arguments(config, "args")
-	t.context.Chroot = driver == "exec"
-	if dir := gang.ChrootDirectory(append([]string{command}, args...)); dir != "" && !t.context.Chroot {
+	t.jobspec.Chroot = driver == "exec"
+	if dir := gang.ChrootDirectory(append([]string{command}, args...)); dir != "" && !t.jobspec.Chroot {
 		config.note("args", "/%s is the host's path: the task's own is ${%s}", dir, taskDirectories[dir])
 	}
-	t.set(gang.OverrideCommand, command, config.at("command"))
-	t.set(gang.OverrideArgs, append([]string{}, args...), config.at("args"))
-	t.set("work_dir", t.workDir(config), config.at("work_dir"))
+	t.set(gang.OverrideCommand, command, config.pathOf("command"))
+	t.set(gang.OverrideArgs, append([]string{}, args...), config.pathOf("args"))
+	t.set("work_dir", t.workDir(config), config.pathOf("work_dir"))
 	dropModes(config, "ipc_mode", "pid_mode")
 	config.finish()
 }
 
 // workDir translates the work_dir of exec and raw_exec. With a project, a relative path is in the project.
 func (t *translation) workDir(config block) string {
-	written := config.text("work_dir")
+	written := config.takeString("work_dir")
 	dir := cmp.Or(t.path(written, config, "work_dir"), ".")
 	for _, variable := range taskDirectories {
 		if t.attributes[gang.FieldProject] != nil && strings.HasPrefix(written, "${"+variable+"}") {
@@ -51,28 +51,28 @@ func (t *translation) workDir(config block) string {
 	return dir
 }
 
-// container translates the config of docker and podman. Their command and args are the image's CMD.
-func (t *translation) container(config block) {
-	image := t.literal(strings.TrimPrefix(config.text("image"), "docker://"), config, "image")
+// translateContainerConfig translates the config of docker and podman. Their command and args are the image's CMD.
+func (t *translation) translateContainerConfig(config block) {
+	image := t.literal(strings.TrimPrefix(config.takeString("image"), "docker://"), config, "image")
 	if image == "" {
 		config.refuse("image", "is required")
 	}
-	t.set(gang.OverrideImage, strings.TrimPrefix(image, "https://"), config.at("image"))
-	for _, auth := range config.children("auth", "") {
-		credentials := gang.RegistryAuth{Username: t.literal(auth.text("username"), auth, "username"), Password: t.literal(auth.text("password"), auth, "password")}
+	t.set(gang.OverrideImage, strings.TrimPrefix(image, "https://"), config.pathOf("image"))
+	for _, auth := range config.takeBlocks("auth", "") {
+		credentials := gang.RegistryAuth{Username: t.literal(auth.takeString("username"), auth, "username"), Password: t.literal(auth.takeString("password"), auth, "password")}
 		if credentials != (gang.RegistryAuth{}) {
-			t.set("image_auth", credentials, auth.at(""))
+			t.set("image_auth", credentials, auth.pathOf(""))
 		}
 		auth.drop("server_address", "email") // the image names its registry
 		auth.finish()
 	}
-	t.containerCommand(config)
+	t.translateContainerCommand(config)
 	for _, field := range []string{"work_dir", "working_dir"} {
-		if dir := config.text(field); dir != "" {
-			t.set("work_dir", t.path(dir, config, field), config.at(field))
+		if dir := config.takeString(field); dir != "" {
+			t.set("work_dir", t.path(dir, config, field), config.pathOf(field))
 		}
 	}
-	t.binds(config)
+	t.translateBinds(config)
 	if config.fields["network_mode"] == "host" {
 		config.drop("network_mode")
 	}
@@ -84,48 +84,49 @@ func (t *translation) container(config block) {
 	config.finish()
 }
 
-func (t *translation) containerCommand(config block) {
+func (t *translation) translateContainerCommand(config block) {
 	if program, single := config.fields["entrypoint"].(string); single { // Podman's older form
 		config.fields["entrypoint"] = []string{program}
 	}
 	var args []string
-	if entrypoint := config.texts("entrypoint"); len(entrypoint) > 0 {
+	if entrypoint := config.takeStrings("entrypoint"); len(entrypoint) > 0 {
 		config.fields["entrypoint"] = entrypoint[1:]
 		args = t.arguments(config, "entrypoint")
 		if entrypoint[0] == "" { // this clears the image's entrypoint
 			config.refuse("entrypoint", "must not be empty: name the program in it")
 		}
-		t.set(gang.OverrideCommand, t.path(entrypoint[0], config, "entrypoint"), config.at("entrypoint"))
+		t.set(gang.OverrideCommand, t.path(entrypoint[0], config, "entrypoint"), config.pathOf("entrypoint"))
 	}
-	if command := config.text("command"); command != "" {
+	if command := config.takeString("command"); command != "" {
 		args = append(args, t.interpolate(command, config, "command"))
 	}
 	args = append(args, t.arguments(config, "args")...)
 	if len(args) > 0 {
-		t.set(gang.OverrideArgs, args, config.at("args"))
+		t.set(gang.OverrideArgs, args, config.pathOf("args"))
 	}
 }
 
 func (t *translation) arguments(config block, field string) []string {
-	args := config.texts(field)
+	args := config.takeStrings(field)
 	for i, arg := range args {
 		args[i] = t.interpolate(arg, config, field)
 	}
 	return args
 }
 
-// dropModes accepts namespace modes that only let a task's own processes see each other, as they always can.
+// dropModes ignores the given namespace mode fields, with a note. These modes only let a task's own processes see
+// each other, which they always can in a gang.
 func dropModes(config block, fields ...string) {
 	for _, field := range fields {
-		if mode := config.text(field); mode != "" {
+		if mode := config.takeString(field); mode != "" {
 			config.note(field, "not used: a member's processes share their namespaces, and cannot see other tenants'")
 		}
 	}
 }
 
-// binds translates a container's mounts. A named volume becomes the host volume of that name.
-func (t *translation) binds(config block) {
-	for _, volume := range config.texts("volumes") {
+// translateBinds translates a container's mounts. A named volume becomes the host volume of that name.
+func (t *translation) translateBinds(config block) {
+	for _, volume := range config.takeStrings("volumes") {
 		parts := append(strings.SplitN(volume, ":", 3), "", "")
 		for option := range strings.SplitSeq(parts[2], ",") {
 			switch option {
@@ -136,18 +137,18 @@ func (t *translation) binds(config block) {
 				config.refuse("volumes", "option %q of %s is not supported: remove it", option, parts[1])
 			}
 		}
-		t.bind(gang.Volume{Source: parts[0], Destination: parts[1], ReadOnly: slices.Contains(strings.Split(parts[2], ","), "ro")}, config, "volumes")
+		t.addBind(gang.Volume{Source: parts[0], Destination: parts[1], ReadOnly: slices.Contains(strings.Split(parts[2], ","), "ro")}, config, "volumes")
 	}
-	for _, mount := range append(config.children("mount", ""), config.children("mounts", "")...) {
-		v := gang.Volume{Source: mount.text("source"), Destination: mount.text("target"), ReadOnly: take[bool](mount, "readonly")}
-		switch kind := cmp.Or(mount.text("type"), "volume"); {
+	for _, mount := range append(config.takeBlocks("mount", ""), config.takeBlocks("mounts", "")...) {
+		v := gang.Volume{Source: mount.takeString("source"), Destination: mount.takeString("target"), ReadOnly: take[bool](mount, "readonly")}
+		switch kind := cmp.Or(mount.takeString("type"), "volume"); {
 		case kind == "bind":
-			t.bind(v, mount, "")
+			t.addBind(v, mount, "")
 		case kind == "volume" && v.Source != "":
 			v.Source = t.literal(v.Source, mount, "source")
 			v.Destination = t.path(v.Destination, mount, "target")
 			mount.note("", "a gang has no Docker volumes, so it mounts the host volume %q", v.Source)
-			t.mount(v, mount)
+			t.addMount(v, mount)
 		default:
 			mount.refuse("type", "%q is not supported: use a host volume, or write below ${NOMAD_TASK_DIR}", kind)
 			continue
@@ -156,7 +157,7 @@ func (t *translation) binds(config block) {
 	}
 }
 
-func (t *translation) bind(v gang.Volume, b block, field string) {
+func (t *translation) addBind(v gang.Volume, b block, field string) {
 	v.Source = path.Clean(t.relativePath(v.Source, b, field))
 	v.Destination = t.path(v.Destination, b, field)
 	if rest, shared := strings.CutPrefix(v.Source+"/", "../alloc/"); shared {
@@ -164,8 +165,8 @@ func (t *translation) bind(v gang.Volume, b block, field string) {
 	}
 	if path.IsAbs(v.Source) {
 		b.note(field, "%s is a path on each node, which the tenant's user must be able to reach or create", v.Source)
-		t.origins[gang.OverrideVolumes] = b.at(field)
+		t.origins[gang.OverrideVolumes] = b.pathOf(field)
 	}
-	t.context.Binds = append(t.context.Binds, v)
-	t.origins[gang.FieldJobspec] = cmp.Or(t.origins[gang.FieldJobspec], b.at(field))
+	t.jobspec.Binds = append(t.jobspec.Binds, v)
+	t.origins[gang.FieldJobspec] = cmp.Or(t.origins[gang.FieldJobspec], b.pathOf(field))
 }

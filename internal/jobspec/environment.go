@@ -15,11 +15,12 @@ type environment struct {
 	values map[string]string
 	// rendered holds the variables of templates with env = true.
 	rendered map[string]string
-	// secret names the variables that go into secret_env.
-	secret []string
-	// inSecrets are the variables that the secret ones refer to.
-	inSecrets map[string]bool
-	// inherits is set while the node's environment applies. It does not apply in meta or in a container.
+	// secretNames lists the variables that go into secret_env.
+	secretNames []string
+	// usedInSecrets holds the variables that the secret variables refer to.
+	usedInSecrets map[string]bool
+	// inherits is true if undefined variables may come from the node's environment. It is false while meta is
+	// translated, and for a container.
 	inherits bool
 }
 
@@ -35,7 +36,7 @@ func (t *translation) lookup(name string) (value string, known bool) {
 	if label, isMeta := strings.CutPrefix(name, "NOMAD_META_"); isMeta {
 		name = "NOMAD_META_" + notInVariable.ReplaceAllString(label, "_")
 	}
-	value, known = t.context.Env[name]
+	value, known = t.jobspec.Env[name]
 	if known {
 		return value, true
 	}
@@ -47,7 +48,7 @@ func (t *translation) lookup(name string) (value string, known bool) {
 			return "", false
 		}
 	}
-	t.context.Interpolated = t.context.Interpolated || taskconfig.IsDeviceVariable(name)
+	t.jobspec.Interpolated = t.jobspec.Interpolated || taskconfig.IsDeviceVariable(name)
 	return taskconfig.JobspecReference(name)
 }
 
@@ -84,15 +85,16 @@ func (t *translation) path(text string, b block, field string) string {
 	return relative
 }
 
-// ignoredVariables name a node's GPUs and a free port, which a job cannot know.
+// ignoredVariables are dropped from a job's env, because gangd sets them. They name a node's GPUs and the rendezvous
+// address, which a job cannot know.
 var ignoredVariables = []string{"NVIDIA_VISIBLE_DEVICES", "CUDA_VISIBLE_DEVICES", "MASTER_ADDR", "MASTER_PORT"}
 
 // readEnv interpolates the env block. A variable that refers to itself means the node's value.
 func (t *translation) readEnv(task block) {
 	pending := take[map[string]string](task, "Env")
-	b := block{findings: task.findings, path: task.at("Env")}
+	b := block{findings: task.findings, path: task.pathOf("Env")}
 	t.env.values = make(map[string]string)
-	t.env.inSecrets = make(map[string]bool)
+	t.env.usedInSecrets = make(map[string]bool)
 	t.env.inherits = !t.inContainer
 	var resolve func(name string)
 	resolve = func(name string) {
@@ -101,10 +103,10 @@ func (t *translation) readEnv(task block) {
 		if !unresolved {
 			return
 		}
-		same := t.hasGangdsValue(name, text)
-		elementIndex := t.context.IndexFromArray && text == "${NOMAD_ALLOC_INDEX}"
+		same := t.matchesGangdValue(name, text)
+		elementIndex := t.jobspec.IndexFromArray && text == "${NOMAD_ALLOC_INDEX}"
 		if same && t.attributes["processes"] == "node" && !elementIndex {
-			t.context.KeepEnv = append(t.context.KeepEnv, name)
+			t.jobspec.KeepEnv = append(t.jobspec.KeepEnv, name)
 			return
 		}
 		if same || slices.Contains(ignoredVariables, name) {
@@ -113,8 +115,8 @@ func (t *translation) readEnv(task block) {
 		}
 		for _, match := range envReference.FindAllStringSubmatch(text, -1) {
 			resolve(match[1])
-			if slices.Contains(t.env.secret, name) {
-				t.env.inSecrets[notInVariable.ReplaceAllString(match[1], "_")] = true
+			if slices.Contains(t.env.secretNames, name) {
+				t.env.usedInSecrets[notInVariable.ReplaceAllString(match[1], "_")] = true
 			}
 		}
 		t.env.values[name] = t.interpolateEnv(text, b, "")
@@ -127,24 +129,24 @@ func (t *translation) readEnv(task block) {
 func (t *translation) setEnv(task block) {
 	plain := maps.Clone(t.env.values)
 	secret := make(map[string]string)
-	for _, name := range t.env.secret {
+	for _, name := range t.env.secretNames {
 		secret[name] = t.env.values[name]
 		if secret[name] == "" {
 			task.refuse("Env", "%s has no value, but the meta key gangd_secret_env lists it", name)
 		}
 		delete(plain, name)
 	}
-	for _, variables := range []map[string]string{plain, t.context.Env} {
+	for _, variables := range []map[string]string{plain, t.jobspec.Env} {
 		for _, name := range slices.Sorted(maps.Keys(variables)) {
-			if t.env.inSecrets[name] {
+			if t.env.usedInSecrets[name] {
 				task.refuse("Env", "a secret refers to %s, which is stored in clear: set the secret from a variable block", name)
 			}
 		}
 	}
 	if len(plain) > 0 {
-		t.set(gang.OverrideEnv, plain, task.at("Env"))
+		t.set(gang.OverrideEnv, plain, task.pathOf("Env"))
 	}
 	if len(secret) > 0 {
-		t.set(gang.FieldSecretEnv, secret, task.at("Env"))
+		t.set(gang.FieldSecretEnv, secret, task.pathOf("Env"))
 	}
 }

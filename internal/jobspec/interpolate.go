@@ -47,7 +47,7 @@ func (t *translation) interpolate(text string, b block, field string) string {
 	if hasExpression {
 		t.checkExpression(text, b, field)
 	}
-	t.protect(result)
+	t.protectLiterals(result)
 	return result
 }
 
@@ -82,7 +82,7 @@ func (t *translation) interpolateEnv(text string, b block, field string) string 
 		}
 		return match
 	})
-	t.protect(result)
+	t.protectLiterals(result)
 	return result
 }
 
@@ -90,7 +90,7 @@ func (t *translation) interpolateEnv(text string, b block, field string) string 
 func (t *translation) variable(name string, b block, field string) (value string, handled bool) {
 	value, known := t.lookup(name)
 	switch {
-	case slices.Contains(t.env.secret, name):
+	case slices.Contains(t.env.secretNames, name):
 		b.refuse(field, "%s is secret, and this value would show it: let the program read it from the environment", name)
 	case !known && strings.Contains(name, "."):
 		b.refuse(field, "${%s} is not available in a gang: use one of %s", name, strings.Join(slices.Sorted(maps.Keys(taskconfig.NodeVariables)), ", "))
@@ -106,11 +106,11 @@ func (t *translation) mayInherit(name string) bool {
 }
 
 func (t *translation) inherit(name string, emptyIfUnset bool) string {
-	t.context.Interpolated = true
+	t.jobspec.Interpolated = true
 	return taskconfig.InheritedReference(name, emptyIfUnset)
 }
 
-// protect keeps the keeper from replacing a literal such as ${RANK}, as it would in a gang file.
-func (t *translation) protect(text string) {
-	t.context.Interpolated = t.context.Interpolated || taskconfig.DeferRunVariables(text, nil) != text
+// protectLiterals keeps the keeper from replacing a literal such as ${RANK} in text, as it would in a gang file.
+func (t *translation) protectLiterals(text string) {
+	t.jobspec.Interpolated = t.jobspec.Interpolated || taskconfig.DeferRunVariables(text, nil) != text
 }

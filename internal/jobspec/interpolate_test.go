@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// These jobs ran under release 3bb55ab6.
+// Release 3bb55ab6 accepted these jobs, so they must still be accepted, with a note.
 func TestTranslate_AcceptsWithNote(t *testing.T) {
 	const templates = `"Config": {"command": "a"}, "Templates": `
 	for _, c := range []struct{ task, value, note string }{

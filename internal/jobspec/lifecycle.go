@@ -19,18 +19,19 @@ const (
 	defaultReschedules = 1
 )
 
-// retries allows as many runs as restart and reschedule would, if the job has either.
-func (t *translation) retries(job, group, task block) {
+// translateRetries converts the restart and reschedule blocks, if the job has either, to a retry limit that allows
+// the same number of runs.
+func (t *translation) translateRetries(job, group, task block) {
 	restarts := defaultRestarts
 	reschedules := defaultReschedules
 	origin := ""
 	read := func(policies []block, into *int) {
 		for _, policy := range policies {
-			origin = policy.at("")
+			origin = policy.pathOf("")
 			if attempts := take[*int](policy, "Attempts"); attempts != nil {
 				*into = min(*attempts, gang.MaxRetries)
 			}
-			if take[bool](policy, "Unlimited") || policy.text("Mode") == "delay" {
+			if take[bool](policy, "Unlimited") || policy.takeString("Mode") == "delay" {
 				*into = gang.MaxRetries
 				policy.note("", "a gang restarts at most %d times without progress", gang.MaxRetries)
 			}
@@ -38,8 +39,8 @@ func (t *translation) retries(job, group, task block) {
 			policy.finish()
 		}
 	}
-	read(append(job.children("Reschedule", ""), group.children("ReschedulePolicy", "")...), &reschedules)
-	read(append(group.children("RestartPolicy", ""), task.children("RestartPolicy", "")...), &restarts)
+	read(append(job.takeBlocks("Reschedule", ""), group.takeBlocks("ReschedulePolicy", "")...), &reschedules)
+	read(append(group.takeBlocks("RestartPolicy", ""), task.takeBlocks("RestartPolicy", "")...), &restarts)
 	if _, fromMeta := t.attributes[attrs.InfraRetries]; origin != "" && !fromMeta {
 		t.set(attrs.InfraRetries, min((restarts+1)*(reschedules+1)-1, gang.MaxRetries), origin)
 	}
@@ -62,14 +63,14 @@ func (t *translation) noteRestarts(group block, hasPolicy bool) {
 	}
 }
 
-// stopping translates kill_signal and kill_timeout.
-func (t *translation) stopping(task block) {
-	switch signal := strings.ToUpper(task.text("KillSignal")); {
-	case signal == "" || signal == "SIGTERM": // the whole process group gets it, as in every release
+// translateKillSettings translates kill_signal and kill_timeout.
+func (t *translation) translateKillSettings(task block) {
+	switch signal := strings.ToUpper(task.takeString("KillSignal")); {
+	case signal == "" || signal == "SIGTERM": // the default, which goes to the whole process group
 	case !slices.Contains(gang.KillSignals, signal):
 		task.refuse("KillSignal", "must be one of %s", strings.Join(gang.KillSignals, ", "))
 	default:
-		t.context.KillSignal = signal
+		t.jobspec.KillSignal = signal
 		if checkpoint, saves := t.attributes["checkpoint"].(map[string]any); saves && checkpoint["stop_signal"] == nil {
 			task.note("KillSignal", "comes after the last checkpoint: if the program saves on it, also set the meta key gangd_checkpoint_stop_signal")
 		}
@@ -80,7 +81,7 @@ func (t *translation) stopping(task block) {
 	} else if timeout > gang.MaxKillTimeout {
 		task.note("KillTimeout", "is limited to %s, or to the template's kill_grace if that is longer", gang.MaxKillTimeout)
 	}
-	t.context.KillTimeoutMillis = uint32(min(timeout, taskconfig.MaxGrace).Milliseconds())
+	t.jobspec.KillTimeoutMillis = uint32(min(timeout, taskconfig.MaxGrace).Milliseconds())
 }
 
 // noteRuntime records the differences that depend on what the program does, and so concern every job.
@@ -91,14 +92,14 @@ func (t *translation) noteRuntime(task block, driver string) {
 	}
 	runs := "runs as your tenant's user, with umask 027"
 	if t.inContainer {
-		runs = "runs as " + cmp.Or(string(t.context.User), "the image's USER") + ", which on the host is your tenant's user, with umask 027; " +
+		runs = "runs as " + cmp.Or(string(t.jobspec.User), "the image's USER") + ", which on the host is your tenant's user, with umask 027; " +
 			"other user IDs in the container are not the host's, so do not chown files on volumes"
 	} else if driver == "raw_exec" {
 		runs += ", a memory limit and a private /tmp"
 	} else if driver == "exec" {
 		runs += ", in the " + start + " and cannot create directories in /; NOMAD_*_DIR hold host paths"
 	}
-	if t.context.KillSignal == "" {
+	if t.jobspec.KillSignal == "" {
 		runs += "; a stop sends SIGTERM to its process group"
 	}
 	task.caveat("", "%s", runs)
@@ -111,9 +112,10 @@ func (t *translation) noteRuntime(task block, driver string) {
 
 var torchLauncher = regexp.MustCompile(`torchrun|torch\.distributed\.(run|launch)`)
 
-// noteLauncher warns that torchrun's default is one node. Uploaded scripts are not read, so any may call it.
+// noteLauncher warns that torchrun trains on one node unless it is given the number of nodes. Uploaded scripts are
+// not inspected, so a job that has any may use torchrun.
 func (t *translation) noteLauncher(group block) {
-	job := strings.ToLower(string(gang.Encode([]any{t.attributes, t.context})))
+	job := strings.ToLower(string(gang.Encode([]any{t.attributes, t.jobspec})))
 	launches := torchLauncher.MatchString(job)
 	mayLaunch := launches || t.attributes[gang.FieldProject] != nil || t.attributes[gang.OverrideFiles] != nil
 	if t.members > 1 && t.attributes["processes"] == "node" && mayLaunch && !strings.Contains(job, "nnodes") {

@@ -23,15 +23,16 @@ type metaKey struct {
 	parent string
 }
 
-// metaKeys has every attribute. BLOCK_NAME is the attribute NAME of a nested block.
+// metaKeys maps the part of a meta key after metaPrefix to its attribute. A key of the form BLOCK_NAME is the
+// attribute NAME of a nested block.
 var metaKeys = func() map[string]metaKey {
 	keys := make(map[string]metaKey)
 	for name, a := range attrs.ByName() {
 		switch {
 		case name == gang.FieldSecretEnv:
-			a.Form = attrs.List // of names in env, because meta is not secret
+			a.Form = attrs.List // the value lists names in env, because meta is not secret
 		case a.Block != nil:
-			a.Form = attrs.Bool // enables the block
+			a.Form = attrs.Bool // the value enables or disables the block
 			for _, inner := range a.Block() {
 				keys[name+"_"+inner.Name] = metaKey{inner, name}
 			}
@@ -48,16 +49,17 @@ func MetaKeys() []string {
 
 // metaValue is a value and the block that set it.
 type metaValue struct {
-	text string
-	in   block
+	text  string
+	block block
 }
 
-// mergeMeta lets the task override the group, and that the job. Dispatched values belong to the job.
+// mergeMeta merges the meta blocks. The task's values override the group's, which override the job's. Dispatched
+// values count as the job's.
 func mergeMeta(job, group, task block, o Options) map[string]metaValue {
 	merged := make(map[string]metaValue)
 	add := func(b block, values map[string]string) {
 		for key, text := range values {
-			merged[key] = metaValue{text, block{findings: b.findings, path: b.at("Meta")}}
+			merged[key] = metaValue{text, block{findings: b.findings, path: b.pathOf("Meta")}}
 		}
 	}
 	add(job, dispatchMeta(job, o))
@@ -77,14 +79,14 @@ func dispatchMeta(job block, o Options) map[string]string {
 	maps.Copy(values, take[map[string]string](job, "Meta"))
 	maps.Copy(values, o.Meta)
 	var allowed []string
-	for _, p := range job.children("ParameterizedJob", "") {
-		if p.text("Payload") == "required" {
+	for _, p := range job.takeBlocks("ParameterizedJob", "") {
+		if p.takeString("Payload") == "required" {
 			p.refuse("Payload", "not supported: %s", Alternatives["dispatch_payload"])
 		}
 		usesID := p.mentions("NOMAD_JOB_ID") || p.mentions("NOMAD_JOB_PARENT_ID")
 		p.noteIf(usesID, "", "NOMAD_JOB_ID is the same for every submission, and NOMAD_JOB_PARENT_ID is not set: GANGD_GANG_ID is unique")
-		required := p.texts("MetaRequired")
-		allowed = append(p.texts("MetaOptional"), required...)
+		required := p.takeStrings("MetaRequired")
+		allowed = append(p.takeStrings("MetaOptional"), required...)
 		for _, key := range allowed {
 			if _, set := values[key]; !set {
 				values[key] = ""
@@ -128,59 +130,60 @@ func suggestMeta(key string, allowed []string) string {
 
 var notInVariable = regexp.MustCompile(`\W`)
 
-func (t *translation) meta(values map[string]metaValue) {
-	for _, key := range slices.Sorted(maps.Keys(values)) { // "checkpoint" precedes its attributes
+func (t *translation) translateMeta(values map[string]metaValue) {
+	for _, key := range slices.Sorted(maps.Keys(values)) { // sorted, so that a block such as "checkpoint" precedes its attributes
 		v := values[key]
-		if attribute, own := strings.CutPrefix(key, metaPrefix); own {
-			t.metaAttribute(attribute, v)
+		if attribute, isGangdKey := strings.CutPrefix(key, metaPrefix); isGangdKey {
+			t.translateMetaAttribute(attribute, v)
 		}
 		name := notInVariable.ReplaceAllString(key, "_")
-		text := t.interpolateEnv(v.text, v.in, key)
+		text := t.interpolateEnv(v.text, v.block, key)
 		if strings.Contains(key, ".") {
-			v.in.note("", "the variable of %s is NOMAD_META_%s, without dots", key, name)
+			v.block.note("", "the variable of %s is NOMAD_META_%s, without dots", key, name)
 		}
-		t.context.Env["NOMAD_META_"+strings.ToUpper(name)] = text
-		t.context.Env["NOMAD_META_"+name] = text
+		t.jobspec.Env["NOMAD_META_"+strings.ToUpper(name)] = text
+		t.jobspec.Env["NOMAD_META_"+name] = text
 	}
 	maps.DeleteFunc(t.attributes, func(name string, value any) bool { return metaKeys[name].Block != nil && value == false })
 }
 
-func (t *translation) metaAttribute(attribute string, v metaValue) {
+func (t *translation) translateMetaAttribute(attribute string, v metaValue) {
 	key := metaPrefix + attribute
 	a, known := metaKeys[attribute]
 	switch value, err := a.Form.Parse(v.text); {
 	case !known:
-		v.in.refuse(key, "unknown key: %s", cmp.Or(suggestMeta(key, nil), "after "+metaPrefix+", use one of "+strings.Join(MetaKeys(), ", ")))
+		v.block.refuse(key, "unknown key: %s", cmp.Or(suggestMeta(key, nil), "after "+metaPrefix+", use one of "+strings.Join(MetaKeys(), ", ")))
 	case a.NoMeta != "":
-		v.in.refuse(key, "not supported, because %s", a.NoMeta)
+		v.block.refuse(key, "not supported, because %s", a.NoMeta)
 	case err != nil:
-		v.in.refuse(key, "%v", err)
+		v.block.refuse(key, "%v", err)
 	case value == nil:
 	case attribute == gang.FieldSecretEnv:
-		t.env.secret = value.([]string)
-		t.origins[attribute] = v.in.at(key)
+		t.env.secretNames = value.([]string)
+		t.origins[attribute] = v.block.pathOf(key)
 	case attribute == gang.OverrideFiles:
-		t.set(attribute, uploadNames(value.([]string)), v.in.at(key))
+		t.set(attribute, uploadNames(value.([]string)), v.block.pathOf(key))
 	case attribute == gang.FieldProject && attrs.UploadID.MatchString(v.text):
-		t.set(attribute, []string{v.text}, v.in.at(key)) // a request always has a list of IDs
+		t.set(attribute, []string{v.text}, v.block.pathOf(key)) // a request always has a list of IDs
 	case a.Block != nil && value == true:
-		t.set(attribute, map[string]any{}, v.in.at(key))
+		t.set(attribute, map[string]any{}, v.block.pathOf(key))
 	case a.parent != "":
 		if t.attributes[a.parent] == nil {
-			t.set(a.parent, map[string]any{}, v.in.at(key))
+			t.set(a.parent, map[string]any{}, v.block.pathOf(key))
 		}
 		if attributes, enabled := t.attributes[a.parent].(map[string]any); enabled {
 			attributes[a.Name] = value
-			t.origins[a.Name] = v.in.at(key)
+			t.origins[a.Name] = v.block.pathOf(key)
 		} else {
-			v.in.note(key, "not used: %s is false", metaPrefix+a.parent)
+			v.block.note(key, "not used: %s is false", metaPrefix+a.parent)
 		}
 	default:
-		t.set(attribute, value, v.in.at(key))
+		t.set(attribute, value, v.block.pathOf(key))
 	}
 }
 
-// uploadNames keeps the paths below the job's directory. Other files get their base name.
+// uploadNames maps the name of each uploaded file to its local path. A file below the job's directory keeps its
+// relative path. Another file gets its base name, unless that is already taken.
 func uploadNames(paths []string) map[string]string {
 	names := make(map[string]string)
 	for _, local := range paths {

@@ -26,7 +26,7 @@ func Detect(src []byte) bool {
 	if isJSON(src) {
 		return true
 	}
-	// Tokens rather than a syntax tree, so that Nomad reports a job's syntax errors.
+	// Scan tokens rather than parse the file, so that a job with syntax errors is still detected, and Nomad reports them.
 	tokens, _ := hclsyntax.LexConfig(src, "", hcl.InitialPos)
 	depth := 0
 	for i, token := range tokens {

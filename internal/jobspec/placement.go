@@ -11,35 +11,35 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// placement turns datacenters, the node pool and constraint blocks into the gang's constraints.
-func (t *translation) placement(job, group, task block) {
-	if datacenters := job.texts("Datacenters"); len(datacenters) > 0 && !slices.Contains(datacenters, "*") {
-		t.constrain(datacenterConstraint(datacenters), job.at("Datacenters"))
+// translatePlacement turns datacenters, the node pool and constraint blocks into the gang's constraints.
+func (t *translation) translatePlacement(job, group, task block) {
+	if datacenters := job.takeStrings("Datacenters"); len(datacenters) > 0 && !slices.Contains(datacenters, "*") {
+		t.constrain(datacenterConstraint(datacenters), job.pathOf("Datacenters"))
 	}
-	if pool := job.text("NodePool"); pool != "" && pool != "all" {
-		t.constrain(gang.Constraint{Attribute: "${node.pool}", Operator: "=", Value: pool}, job.at("NodePool"))
+	if pool := job.takeString("NodePool"); pool != "" && pool != "all" {
+		t.constrain(gang.Constraint{Attribute: "${node.pool}", Operator: "=", Value: pool}, job.pathOf("NodePool"))
 	}
-	t.shape(job, group)
-	for _, b := range slices.Concat(job.children("Constraints", ""), group.children("Constraints", ""), task.children("Constraints", "")) {
+	t.translateShape(job, group)
+	for _, b := range slices.Concat(job.takeBlocks("Constraints", ""), group.takeBlocks("Constraints", ""), task.takeBlocks("Constraints", "")) {
 		switch c := readConstraint(b); c.Operator {
 		case "distinct_hosts":
-			t.distinctHosts(c, b)
+			t.translateDistinctHosts(c, b)
 		case "distinct_property":
 			b.refuse("", "distinct_property is not supported: %s", Alternatives["spread"])
 		default:
-			t.constrain(c, b.at(""))
+			t.constrain(c, b.pathOf(""))
 		}
 	}
 }
 
-// shape relates the group's allocations to nodes and array elements.
-func (t *translation) shape(job, group block) {
-	t.context.ShareNodes = t.members > 1
+// translateShape decides whether the group's allocations may share nodes, and how they relate to array elements.
+func (t *translation) translateShape(job, group block) {
+	t.jobspec.ShareNodes = t.members > 1
 	usesIndex := job.mentions("NOMAD_ALLOC_INDEX")
 	switch {
 	case t.attributes["array"] == nil:
 	case t.members == 1:
-		t.context.IndexFromArray = true
+		t.jobspec.IndexFromArray = true
 		group.noteIf(usesIndex, "Count", "in an array, NOMAD_ALLOC_INDEX is each element's index; use NODE_RANK for torchrun's --node-rank")
 	default:
 		group.noteIf(usesIndex, "Count", "every element of the array runs NOMAD_ALLOC_INDEX 0 to %d; GANGD_ARRAY_INDEX tells the elements apart", t.members-1)
@@ -56,11 +56,11 @@ func (t *translation) shape(job, group block) {
 	}
 }
 
-func (t *translation) distinctHosts(c gang.Constraint, b block) {
+func (t *translation) translateDistinctHosts(c gang.Constraint, b block) {
 	if enabled, err := strconv.ParseBool(c.Value); err == nil && !enabled {
 		return
 	}
-	t.context.ShareNodes = false
+	t.jobspec.ShareNodes = false
 	if n := t.attributes[gang.FieldMembersPerNode]; n != nil && fmt.Sprint(n) != "1" {
 		b.refuse("", "distinct_hosts contradicts the meta key gangd_members_per_node: remove one of them")
 	} else if t.attributes["array"] != nil {
@@ -75,7 +75,7 @@ func (t *translation) constrain(c gang.Constraint, origin string) {
 
 func readConstraint(b block) gang.Constraint {
 	defer b.finish()
-	return gang.Constraint{Attribute: b.text("LTarget"), Operator: cmp.Or(b.text("Operand"), "="), Value: b.text("RTarget")}
+	return gang.Constraint{Attribute: b.takeString("LTarget"), Operator: cmp.Or(b.takeString("Operand"), "="), Value: b.takeString("RTarget")}
 }
 
 func datacenterConstraint(patterns []string) gang.Constraint {

@@ -17,20 +17,20 @@ import (
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
-// templates renders the task's template blocks here, so that no tenant's template runs on a node.
-// Only variables that the node knows are left for the keeper to insert.
-func (t *translation) templates(task block) {
+// renderTemplates renders the task's template blocks during the translation, so that no tenant's template runs on a
+// node. Variables whose values only the node knows are left for the keeper to insert.
+func (t *translation) renderTemplates(task block) {
 	t.env.rendered = make(map[string]string)
 	defer maps.Copy(t.env.values, t.env.rendered) // as in Nomad, templates see the values of the env block
-	for _, b := range task.children("Templates", "DestPath") {
-		if b.text("SourcePath") != "" {
+	for _, b := range task.takeBlocks("Templates", "DestPath") {
+		if b.takeString("SourcePath") != "" {
 			b.refuse("SourcePath", `not supported: use data = file("PATH")`)
 		}
-		file := gang.JobspecFile{Destination: path.Clean(strings.TrimPrefix(t.relativePath(b.text("DestPath"), b, "DestPath"), "/"))}
+		file := gang.JobspecFile{Destination: path.Clean(strings.TrimPrefix(t.relativePath(b.takeString("DestPath"), b, "DestPath"), "/"))}
 		if strings.HasPrefix(strings.TrimPrefix(file.Destination, "../"), "alloc/") {
 			b.refuse("DestPath", "a gang has only one task, so write the file to local/")
 		}
-		mode, err := strconv.ParseUint(cmp.Or(b.text("Perms"), "644"), 8, 9)
+		mode, err := strconv.ParseUint(cmp.Or(b.takeString("Perms"), "644"), 8, 9)
 		file.Mode = uint32(mode)
 		if err != nil {
 			b.refuse("Perms", `must be octal permissions, such as "755"`)
@@ -39,10 +39,14 @@ func (t *translation) templates(task block) {
 		if err != nil {
 			b.refuse("EmbeddedTmpl", "%v; a gang's template can read only the environment, with env and envOrDefault", strings.TrimPrefix(err.Error(), "template: "))
 		}
-		if !take[bool](b, "Envvars") || !t.addEnv(file.Data, b) {
-			t.context.Files = append(t.context.Files, file)
+		hasSecret := false
+		if take[bool](b, "Envvars") {
+			hasSecret = t.addEnv(file.Data, b)
 		}
-		t.origins[gang.FieldJobspec] = task.at("Templates")
+		if !hasSecret {
+			t.jobspec.Files = append(t.jobspec.Files, file)
+		}
+		t.origins[gang.FieldJobspec] = task.pathOf("Templates")
 		b.drop("ChangeMode", "ChangeScript", "ChangeSignal", "Splay", "Wait", "Once", "VaultGrace", "ErrMissingKey") // the rendered file never changes
 		b.finish()
 	}
@@ -55,24 +59,25 @@ func (t *translation) addEnv(data string, b block) (secret bool) {
 		b.refuse("EmbeddedTmpl", "must be NAME=VALUE lines: %v", err)
 	}
 	maps.Copy(t.env.rendered, variables)
-	t.protect(data)
-	secret = slices.ContainsFunc(t.env.secret, func(name string) bool { return variables[name] != "" })
+	t.protectLiterals(data)
+	secret = slices.ContainsFunc(t.env.secretNames, func(name string) bool { return variables[name] != "" })
 	if secret {
 		b.note("DestPath", "not written, because it has a secret: read the environment instead")
 	}
 	return secret
 }
 
-// insertFunction replaces env where its value goes to the output unchanged.
+// insertFunction is the template function that replaces a call of env whose value goes to the output unchanged.
+// Unlike env, it can leave a reference for the keeper to expand.
 const insertFunction = "insertEnv"
 
 func (t *translation) render(b block) (string, error) {
-	tmpl, err := template.New("data").Delims(b.text("LeftDelim"), b.text("RightDelim")).Funcs(template.FuncMap{
+	tmpl, err := template.New("data").Delims(b.takeString("LeftDelim"), b.takeString("RightDelim")).Funcs(template.FuncMap{
 		insertFunction: func(name string) (string, error) { return t.insertedVariable(name, b) },
 		"env":          func(name string) (string, error) { return t.staticVariable(name, "", b) },
 		"envOrDefault": func(name, fallback string) (string, error) { return t.staticVariable(name, fallback, b) },
 		"toLower":      strings.ToLower, "toUpper": strings.ToUpper, "trimSpace": strings.TrimSpace,
-	}).Parse(b.text("EmbeddedTmpl"))
+	}).Parse(b.takeString("EmbeddedTmpl"))
 	if err != nil {
 		return "", err
 	}
@@ -82,6 +87,7 @@ func (t *translation) render(b block) (string, error) {
 	return out.String(), err
 }
 
+// markInsertions replaces each plain {{ env "NAME" }} in a parsed template with a call of insertFunction.
 func markInsertions(list *parse.ListNode) {
 	if list == nil {
 		return
@@ -106,11 +112,12 @@ func markInsertions(list *parse.ListNode) {
 	}
 }
 
-// templateVariable fails for an unknown variable that a Nomad client might have set.
+// templateVariable looks up a variable for a template. It fails for a secret, and for an unknown variable that a
+// Nomad client might have set.
 func (t *translation) templateVariable(name string, b block) (value string, known bool, err error) {
 	value, known = t.lookup(name)
 	switch {
-	case slices.Contains(t.env.secret, name):
+	case slices.Contains(t.env.secretNames, name):
 		err = fmt.Errorf("%s is secret, and the file would show it", name)
 	case !known && t.env.rendered[name] != "":
 		b.note("EmbeddedTmpl", "%s comes from an earlier template, whose variables Nomad would not show here", name)
@@ -129,7 +136,8 @@ func (t *translation) insertedVariable(name string, b block) (string, error) {
 	return value, err
 }
 
-// staticVariable returns a value that the template computes with.
+// staticVariable returns the value of a variable that the template uses in a computation. It fails if only the node
+// knows the value.
 func (t *translation) staticVariable(name, fallback string, b block) (string, error) {
 	value, known, err := t.templateVariable(name, b)
 	switch inherited := !known && t.mayInherit(name); {
@@ -143,7 +151,7 @@ func (t *translation) staticVariable(name, fallback string, b block) (string, er
 	return fallback, err
 }
 
-// limitedBuilder stops a loop that would fill the memory.
+// limitedBuilder is a strings.Builder with a size limit, so that a template's loop cannot exhaust memory.
 type limitedBuilder struct{ strings.Builder }
 
 func (b *limitedBuilder) Write(p []byte) (int, error) {

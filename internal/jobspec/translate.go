@@ -48,7 +48,7 @@ func (e *RefusedError) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// translation builds the gang's attributes.
+// translation builds the gang's attributes. Its origins field maps each attribute to the path in the job from which it came.
 type translation struct {
 	attributes map[string]any
 	origins    map[string]string
@@ -58,7 +58,7 @@ type translation struct {
 	constraints []gang.Constraint
 	mounts      []gang.Volume
 	ports       map[string]int
-	context     gang.Jobspec
+	jobspec     gang.Jobspec
 	env         environment
 }
 
@@ -80,22 +80,22 @@ func Translate(job []byte, o Options) (Gang, error) {
 	}
 	t := &translation{attributes: make(map[string]any), origins: make(map[string]string), ports: make(map[string]int)}
 	found := &findings{source: string(job)}
-	t.job(block{findings: found, fields: fields}, o)
+	t.translateJob(block{findings: found, fields: fields}, o)
 	if len(found.refusals) > 0 {
 		return Gang{}, &RefusedError{found.refusals}
 	}
 	return Gang{File: gang.Encode(t.attributes), Notes: found.notes, Caveats: found.caveats, origins: t.origins}, nil
 }
 
-func (t *translation) job(job block, o Options) {
-	if kind := cmp.Or(job.text("Type"), "service"); kind != "batch" {
+func (t *translation) translateJob(job block, o Options) {
+	if kind := cmp.Or(job.takeString("Type"), "service"); kind != "batch" {
 		job.refuse("Type", `is %q: set type = "batch", or run a long-lived job with Nomad`, kind)
 	}
-	group, ok := only(job, "TaskGroups", "keep one, and branch on NOMAD_ALLOC_INDEX if members differ; or submit each as a job")
+	group, ok := onlyChild(job, "TaskGroups", "keep one, and branch on NOMAD_ALLOC_INDEX if members differ; or submit each as a job")
 	if !ok {
 		return
 	}
-	task, ok := only(group, "Tasks", "keep one, and move the others into its command")
+	task, ok := onlyChild(group, "Tasks", "keep one, and move the others into its command")
 	if !ok {
 		return
 	}
@@ -110,25 +110,26 @@ func (t *translation) job(job block, o Options) {
 	if t.members < 1 {
 		group.refuse("Count", "must be at least 1")
 	}
-	t.identity(job, group, task, o)
-	t.placement(job, group, task)
-	t.retries(job, group, task)
-	t.task(group, task)
+	t.translateIdentity(job, group, task, o)
+	t.translatePlacement(job, group, task)
+	t.translateRetries(job, group, task)
+	t.translateTask(group, task)
 
 	job.drop("AllAtOnce") // a gang always starts all at once
 	if job.fields["Priority"] == json.Number("50") {
 		job.drop("Priority")
 	}
-	for _, disk := range group.children("EphemeralDisk", "") {
+	for _, disk := range group.takeBlocks("EphemeralDisk", "") {
 		disk.finish()
 	}
 	group.finish()
 	job.finish()
 }
 
-// only returns the single group or task.
-func only(parent block, field, advice string) (block, bool) {
-	children := parent.children(field, "Name")
+// onlyChild returns the single group of a job, or the single task of a group. If there is not exactly one, it refuses
+// the parent with the advice.
+func onlyChild(parent block, field, advice string) (block, bool) {
+	children := parent.takeBlocks(field, "Name")
 	if len(children) != 1 {
 		parent.refuse("", "has %d %ss: %s", len(children), hclName(field), advice)
 		return block{}, false
@@ -136,66 +137,66 @@ func only(parent block, field, advice string) (block, bool) {
 	return children[0], true
 }
 
-// identity sets the gang's name, its settings from meta, and the variables that describe the job.
-func (t *translation) identity(job, group, task block, o Options) {
-	id, name := job.text("ID"), job.text("Name")
+// translateIdentity sets the gang's name, its settings from meta, and the variables that describe the job.
+func (t *translation) translateIdentity(job, group, task block, o Options) {
+	id, name := job.takeString("ID"), job.takeString("Name")
 	id = cmp.Or(id, name)
 	name = cmp.Or(name, id)
 	t.set("name", gang.NameFromJob(id), "job")
-	t.context.Env = map[string]string{
-		"NOMAD_JOB_ID": id, "NOMAD_JOB_NAME": name, "NOMAD_GROUP_NAME": group.text("Name"), "NOMAD_TASK_NAME": task.text("Name"),
+	t.jobspec.Env = map[string]string{
+		"NOMAD_JOB_ID": id, "NOMAD_JOB_NAME": name, "NOMAD_GROUP_NAME": group.takeString("Name"), "NOMAD_TASK_NAME": task.takeString("Name"),
 	}
 	t.set("template", DefaultTemplate, "job")
-	t.set("processes", "node", task.at(""))
-	t.meta(mergeMeta(job, group, task, o))
+	t.set("processes", "node", task.pathOf(""))
+	t.translateMeta(mergeMeta(job, group, task, o))
 }
 
-func (t *translation) task(group, task block) {
-	driver := task.text("Driver")
+func (t *translation) translateTask(group, task block) {
+	driver := task.takeString("Driver")
 	t.inContainer = driver == "docker" || driver == "podman"
-	for _, network := range group.children("Networks", "") {
-		t.network(network)
+	for _, network := range group.takeBlocks("Networks", "") {
+		t.translateNetwork(network)
 	}
-	t.resources(task)
-	t.volumes(group, task)
+	t.translateResources(task)
+	t.translateVolumes(group, task)
 	t.readEnv(task)
-	t.templates(task)
-	config := block{task.findings, task.at("Config"), map[string]any{}}
-	if given := task.children("Config", ""); len(given) > 0 {
+	t.renderTemplates(task)
+	config := block{task.findings, task.pathOf("Config"), map[string]any{}}
+	if given := task.takeBlocks("Config", ""); len(given) > 0 {
 		config = given[0]
 	}
 	switch {
 	case t.inContainer:
-		t.container(config)
+		t.translateContainerConfig(config)
 	case driver == "exec" || driver == "raw_exec":
-		t.executable(config, driver)
+		t.translateExecConfig(config, driver)
 	default:
 		task.refuse("Driver", "is %q: use docker, podman, exec or raw_exec", driver)
 	}
 	t.setEnv(task)
-	t.user(task)
-	t.stopping(task)
+	t.translateUser(task)
+	t.translateKillSettings(task)
 	t.noteRuntime(task, driver)
 	t.noteLauncher(group)
 	t.omitWorkerEnv()
 	if len(t.ports) > 0 {
 		t.attributes[gang.OverridePorts] = t.ports
 	}
-	t.set(gang.FieldJobspec, t.context, cmp.Or(t.origins[gang.FieldJobspec], task.at("")))
+	t.set(gang.FieldJobspec, t.jobspec, cmp.Or(t.origins[gang.FieldJobspec], task.pathOf("")))
 
 	task.drop("Leader") // it is the only task
 	task.finish()
 }
 
-func (t *translation) user(task block) {
-	t.context.User = gang.UnixUser(task.text("User"))
-	t.origins["user"] = task.at("User")
-	switch name, _, _ := strings.Cut(string(t.context.User), ":"); {
+func (t *translation) translateUser(task block) {
+	t.jobspec.User = gang.UnixUser(task.takeString("User"))
+	t.origins["user"] = task.pathOf("User")
+	switch name, _, _ := strings.Cut(string(t.jobspec.User), ":"); {
 	case name == "" || t.inContainer:
 	case name == "root" || name == "0":
 		task.refuse("User", "not supported: %s", noPrivileges)
 	default:
-		task.note("User", "an operator must have made %s your tenant's user; otherwise remove it", t.context.User)
+		task.note("User", "an operator must have made %s your tenant's user; otherwise remove it", t.jobspec.User)
 	}
 }
 

@@ -112,6 +112,6 @@ func TestDetect_OnlyJobs(t *testing.T) {
 func TestParse_WithoutNomad(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	if _, err := Parse(t.Context(), Source{Path: "-", Content: []byte(`job "a" {}`)}); err == nil || !strings.Contains(err.Error(), "-output") {
-		t.Errorf("got %v", err)
+		t.Errorf("Parse = %v, want advice to use -output", err)
 	}
 }

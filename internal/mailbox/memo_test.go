@@ -20,7 +20,7 @@ func TestMemo_SharesACallForItsLifetime(t *testing.T) {
 		impatient, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
 		if _, err := memo.Get(impatient, "a", load); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("a caller who left got %v", err)
+			t.Errorf("Get with an expired context = %v, want DeadlineExceeded", err)
 		}
 		for _, c := range []struct {
 			after time.Duration

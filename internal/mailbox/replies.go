@@ -46,20 +46,20 @@ func (r *Replies) expect(limit int) (int, <-chan any, error) {
 }
 
 // Deliver sends the reply to a request, if that request is still pending.
-func (r *Replies) Deliver(reply int, value any) {
+func (r *Replies) Deliver(id int, value any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if c := r.waiting[reply]; c != nil {
+	if c := r.waiting[id]; c != nil {
 		c <- value
-		delete(r.waiting, reply)
+		delete(r.waiting, id)
 	}
 }
 
 // Drop removes a pending request whose caller has stopped waiting.
-func (r *Replies) Drop(reply int) {
+func (r *Replies) Drop(id int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	delete(r.waiting, reply)
+	delete(r.waiting, id)
 }
 
 // Close replies to all pending requests with err, and rejects new requests.
@@ -67,8 +67,8 @@ func (r *Replies) Close(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.closed = true
-	for reply, c := range r.waiting {
+	for id, c := range r.waiting {
 		c <- err
-		delete(r.waiting, reply)
+		delete(r.waiting, id)
 	}
 }

@@ -15,30 +15,30 @@ func TestReplies_CloseAnswersPendingRequests(t *testing.T) {
 	}
 	r.Close(gang.ErrNotLeading)
 	if err, _ := (<-pending).(error); !errors.Is(err, gang.ErrNotLeading) {
-		t.Errorf("who waited is answered with %v", err)
+		t.Errorf("the pending request got %v, want ErrNotLeading", err)
 	}
 	if _, _, err := r.Expect(); !errors.Is(err, gang.ErrNotLeading) {
-		t.Errorf("who comes later is told %v", err)
+		t.Errorf("Expect after Close = %v, want ErrNotLeading", err)
 	}
 }
 
 func TestReplies_LimitsPendingRequests(t *testing.T) {
 	r := NewReplies(1)
-	reply, answer, err := r.Expect()
+	id, answer, err := r.Expect()
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, _, err := r.Expect(); !errors.Is(err, gang.ErrOverloaded) {
-		t.Errorf("one too many is told %v", err)
+		t.Errorf("error beyond the limit = %v, want ErrOverloaded", err)
 	}
 	if _, _, err := r.ExpectUnlimited(); err != nil {
-		t.Errorf("who must not wait is told %v", err)
+		t.Errorf("ExpectUnlimited = %v, want nil", err)
 	}
-	r.Deliver(reply, "yes")
+	r.Deliver(id, "yes")
 	if got := <-answer; got != "yes" {
-		t.Errorf("the answer is %v", got)
+		t.Errorf("reply = %v, want yes", got)
 	}
-	r.Drop(reply) // already answered
+	r.Drop(id) // already answered
 }
 
 func TestWatchers_CoalescesNotifications(t *testing.T) {
@@ -48,7 +48,7 @@ func TestWatchers_CoalescesNotifications(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, _, err := w.Add("b"); !errors.Is(err, gang.ErrOverloaded) {
-		t.Errorf("one too many is told %v", err)
+		t.Errorf("error beyond the limit = %v, want ErrOverloaded", err)
 	}
 	w.Notify("b")
 	w.Notify("a")
@@ -56,11 +56,11 @@ func TestWatchers_CoalescesNotifications(t *testing.T) {
 	<-notified
 	select {
 	case <-notified:
-		t.Error("there are two pokes")
+		t.Error("two notifications were delivered, want one")
 	default:
 	}
 	unsubscribe()
 	if w.Len() != 0 {
-		t.Errorf("%d watch", w.Len())
+		t.Errorf("Len = %d after unsubscribing, want 0", w.Len())
 	}
 }

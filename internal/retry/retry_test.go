@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestDelaysDoubleUpToTheLimit(t *testing.T) {
+func TestExponential_DoublesUpToLimit(t *testing.T) {
 	for range 100 {
 		exact := Exponential(time.Second, 5*time.Second)
 		jittered := Jittered(time.Second, 5*time.Second)
@@ -23,7 +23,7 @@ func TestDelaysDoubleUpToTheLimit(t *testing.T) {
 	}
 }
 
-func TestSleepEndsWithItsContext(t *testing.T) {
+func TestSleep_ReturnsWhenContextEnds(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := Sleep(ctx, time.Hour); !errors.Is(err, context.Canceled) {

@@ -9,7 +9,7 @@ import (
 
 const hostile = "a\x1b]0;title\a\r\u009b2J\u202eb\u2066\u2028\x7f 海🌊é\t\n"
 
-func TestWriterEscapesAcrossWrites(t *testing.T) {
+func TestWriter_EscapesAcrossWrites(t *testing.T) {
 	const want = `a\u001b]0;title\u0007\u000d\u009b2J\u202eb\u2066\u2028\u007f 海🌊é` + "\t\n\ufffd\ufffd.\x1b[K"
 	for size := 1; size <= 8; size++ {
 		var out strings.Builder
@@ -26,7 +26,7 @@ func TestWriterEscapesAcrossWrites(t *testing.T) {
 	}
 }
 
-func TestEscapedJSONKeepsItsValue(t *testing.T) {
+func TestEscape_PreservesJSONValue(t *testing.T) {
 	want := hostile + "\\\u202e"
 	encoded, _ := json.Marshal(want)
 	var got string
@@ -35,7 +35,7 @@ func TestEscapedJSONKeepsItsValue(t *testing.T) {
 	}
 }
 
-func TestCSVTextIsNotEvaluated(t *testing.T) {
+func TestCSVWriter_KeepsTextFromBeingEvaluated(t *testing.T) {
 	for text, want := range map[string]string{
 		"acme": "acme", "": "", "海": "海", "marketing": "marketing", "wan-2.2": "wan-2.2", "a,b": `"a,b"`,
 		"=1+1": "'=1+1", "+A1": "'+A1", "-A1/2": "'-A1/2", "@SUM(A1)": "'@SUM(A1)", "＝1": "'＝1", "\t=1": "' =1",

@@ -13,12 +13,12 @@ import (
 // Escape replaces control characters other than tab and newline, bidirectional controls and
 // Unicode line separators with \uXXXX, and invalid UTF-8 with U+FFFD. Encoded JSON keeps its value.
 func Escape(s string) string {
-	if utf8.ValidString(s) && !strings.ContainsFunc(s, interpreted) {
+	if utf8.ValidString(s) && !strings.ContainsFunc(s, needsEscape) {
 		return s
 	}
 	var b strings.Builder
 	for _, r := range s {
-		if interpreted(r) {
+		if needsEscape(r) {
 			fmt.Fprintf(&b, `\u%04x`, r)
 		} else {
 			b.WriteRune(r)
@@ -27,7 +27,7 @@ func Escape(s string) string {
 	return b.String()
 }
 
-func interpreted(r rune) bool {
+func needsEscape(r rune) bool {
 	if r <= unicode.MaxLatin1 {
 		return unicode.IsControl(r) && r != '\n' && r != '\t'
 	}

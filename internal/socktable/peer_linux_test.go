@@ -48,6 +48,6 @@ func TestPeerUID_FailsOnceThePeerHasExited(t *testing.T) {
 	conn, end := connectAs(t, 65533)
 	end()
 	if got, err := PeerUID(conn); err == nil {
-		t.Errorf("got UID %d", got)
+		t.Errorf("PeerUID = %d, want an error", got)
 	}
 }

@@ -15,8 +15,7 @@ func NewReader(r io.Reader) io.Reader {
 	return transform.NewReader(r, newDecoder())
 }
 
-// Normalize is NewReader for text in memory. The result can be shorter than src,
-// so check size limits first.
+// Normalize is like NewReader, but converts text in memory. The result can be shorter than src, so check size limits first.
 func Normalize(src []byte) []byte {
 	out, _, _ := transform.Bytes(newDecoder(), src) // neither conversion can fail
 	return out

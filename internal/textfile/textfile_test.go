@@ -7,7 +7,7 @@ import (
 	"testing/iotest"
 )
 
-func TestConversion(t *testing.T) {
+func TestNormalize_ConvertsEncodingAndLineEnds(t *testing.T) {
 	for src, want := range map[string]string{
 		"":                             "",
 		"a\r\n\r\nb\rc\n\r":            "a\n\nb\nc\n\n",

@@ -33,7 +33,7 @@ func Parse(text string) (time.Duration, error) {
 	return 24*hours + rest, nil
 }
 
-// Var is flag.FlagSet.DurationVar with the syntax of Parse.
+// Var is like flag.FlagSet.DurationVar, but accepts the syntax of Parse.
 func Var(flags *flag.FlagSet, target *time.Duration, name string, defaultValue time.Duration, usage string) {
 	*target = defaultValue
 	flags.Var((*value)(target), name, usage)

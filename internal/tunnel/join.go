@@ -12,8 +12,8 @@ import (
 // stream is one connection in a tunnel.
 type stream struct{ *yamux.Stream }
 
-// Close works as on a TCP socket: the peer reads all that was written, and its own writes fail.
-// After yamux's Close, they would block.
+// Close works as on a TCP socket: the peer reads all that was written, and the peer's writes fail. After yamux's own
+// Close, those writes would block.
 func (s stream) Close() error {
 	err := s.CloseWrite()
 	_ = s.Reset()
@@ -31,7 +31,7 @@ func Join(ctx context.Context, a, b net.Conn) {
 		abort(b)
 	}
 	defer context.AfterFunc(ctx, abortBoth)()
-	pass := func(to, from net.Conn) {
+	forward := func(to, from net.Conn) {
 		if _, err := io.Copy(to, from); err != nil {
 			abortBoth()
 			return
@@ -40,8 +40,8 @@ func Join(ctx context.Context, a, b net.Conn) {
 		_ = to.(interface{ CloseWrite() error }).CloseWrite()
 	}
 	var copying sync.WaitGroup
-	copying.Go(func() { pass(a, b) })
-	pass(b, a)
+	copying.Go(func() { forward(a, b) })
+	forward(b, a)
 	copying.Wait()
 }
 

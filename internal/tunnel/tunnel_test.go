@@ -99,7 +99,7 @@ func TestTunnel_SurvivesARefusal(t *testing.T) {
 	c, _ := openTo(t, s)
 	_, err := c.Dial(t.Context())
 	if c.Refusal != "nothing; listens" || !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), c.Refusal) {
-		t.Errorf("opened with %q, and dialed with %v", c.Refusal, err)
+		t.Errorf("Refusal = %q, Dial = %v; want the target's refusal in both", c.Refusal, err)
 	}
 	s.refusal.Store(nil)
 	connect(t, c, s)
@@ -135,7 +135,7 @@ func TestTunnel_LimitsConnections(t *testing.T) {
 		connect(t, c, s)
 	}
 	if _, err := c.Dial(t.Context()); !errors.Is(err, ErrRefused) {
-		t.Errorf("above the limit: %v", err)
+		t.Errorf("Dial above the limit = %v, want ErrRefused", err)
 	}
 }
 

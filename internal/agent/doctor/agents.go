@@ -10,8 +10,8 @@ import (
 // Agent is a gangd agent that is in Consul's catalog, or has left a status in Consul.
 type Agent struct {
 	Name string
-	// Silent means that the agent's Consul health check fails. Expected means that the check passes and that this is
-	// another agent of this installation, so it should respond.
+	// CheckFailing means that the agent's Consul health check fails. ShouldRespond means that the check passes, and
+	// that this is another agent of this installation.
 	Silent, Expected bool
 	Health
 }
@@ -19,10 +19,10 @@ type Agent struct {
 // Health is an agent's own health report. Err is set if the agent did not respond.
 type Health struct {
 	Err error
-	// ClockAhead is relative to the host that runs the checks.
+	// ClockAhead is how far the agent's clock is ahead of that of the host that runs the checks.
 	ClockAhead time.Duration
 	Leading    bool
-	// Unready is the reason why the agent could not take over as leader, or empty.
+	// UnreadyReason is the reason why the agent could not take over as leader, or empty.
 	Unready string
 	Failing Failing
 }
@@ -32,7 +32,7 @@ type Failing struct{ Election, Mirror, Nomad bool }
 
 const consulRemedy = "on its host, check that the Consul agent runs and reaches the servers (`consul catalog services`), and read gangd's log"
 
-func (f Facts) agents() (out []client.Finding) {
+func (f Facts) agentFindings() (out []client.Finding) {
 	for _, a := range f.Consul.Agents {
 		add := func(problem, remedy string) {
 			out = append(out, client.Finding{Where: a.Name, Problem: problem, Advice: remedy})

@@ -17,7 +17,7 @@ type Anonymous struct {
 	NomadNamespace string
 }
 
-// Warnings names the services through which a client can bypass gangd's authentication.
+// Warnings returns a warning for each service through which a client can bypass gangd's authentication.
 func (a Anonymous) Warnings() (out []client.Finding) {
 	if a.ReadsConsul {
 		out = append(out, client.Finding{Where: "consul",

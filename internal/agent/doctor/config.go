@@ -31,7 +31,7 @@ type ConfigStatus struct {
 
 const mountRemedy = "restore the store's server or this host's access to it, mount a file:// store at that path, or correct blob.url; if the store is lost, see \"Replace the store\" in docs/operate/recovery.md"
 
-func (f Facts) configuration() (out []client.Finding) {
+func (f Facts) configFindings() (out []client.Finding) {
 	leader := f.Consul.Configs[f.Consul.Leader]
 	for _, name := range slices.Sorted(maps.Keys(f.Consul.Configs)) {
 		add := func(problem, remedy string) {
@@ -51,7 +51,7 @@ func (f Facts) configuration() (out []client.Finding) {
 				"mount one shared file system at that path on all agents and nodes, or use an s3:// store, and restart the agent; otherwise a failover hides all results")
 		}
 		// Digests are not comparable across versions.
-		if differ := differing(leader.Digests, status.Digests); leader.Digests != nil && status.Version == leader.Version && len(differ) > 0 {
+		if differ := differingSettings(leader.Digests, status.Digests); leader.Digests != nil && status.Version == leader.Version && len(differ) > 0 {
 			add(fmt.Sprintf("configuration differs from that of the leader %s: %s", f.Consul.Leader, strings.Join(differ, ", ")),
 				"give all agents the same files and send each SIGHUP; otherwise a failover changes these settings")
 		}
@@ -59,7 +59,7 @@ func (f Facts) configuration() (out []client.Finding) {
 	return out
 }
 
-func differing(a, b map[string]string) []string {
+func differingSettings(a, b map[string]string) []string {
 	names := slices.AppendSeq(slices.Collect(maps.Keys(a)), maps.Keys(b))
 	slices.Sort(names)
 	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return a[name] == b[name] })

@@ -7,12 +7,12 @@ import (
 
 func TestConfiguration_UnsharedStore(t *testing.T) {
 	f := Facts{Consul: Consul{Leader: "a", Configs: map[string]ConfigStatus{"a": {StoreID: "1"}, "b": {StoreID: "1"}, "c": {StoreID: "2"}, "older": {}}}}
-	if got := f.configuration(); len(got) != 1 || got[0].Where != "c" {
-		t.Errorf("got %+v", got)
+	if got := f.configFindings(); len(got) != 1 || got[0].Where != "c" {
+		t.Errorf("findings = %+v, want one about agent c", got)
 	}
 	f.Consul.Leader = "older"
-	if len(f.configuration()) != 0 {
-		t.Errorf("with an older leader: %+v", f.configuration())
+	if len(f.configFindings()) != 0 {
+		t.Errorf("findings with a leader that reports no store ID = %+v, want none", f.configFindings())
 	}
 }
 
@@ -25,7 +25,7 @@ func TestConfigurationFindings(t *testing.T) {
 		"d": {Digests: map[string]string{"tier": "2"}, Version: "newer"},
 	}}}
 	var got []string
-	for _, finding := range f.configuration() {
+	for _, finding := range f.configFindings() {
 		got = append(got, finding.Where+": "+finding.Problem)
 	}
 	if !slices.Equal(got, []string{
@@ -36,7 +36,7 @@ func TestConfigurationFindings(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 	f.Consul.Leader = ""
-	if len(f.configuration()) != 2 {
-		t.Errorf("without a leader: %+v", f.configuration())
+	if len(f.configFindings()) != 2 {
+		t.Errorf("findings without a leader = %+v, want 2", f.configFindings())
 	}
 }

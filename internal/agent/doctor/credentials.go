@@ -28,18 +28,19 @@ var credentialTexts = map[auth.CredentialKind]struct{ noun, do string }{
 	auth.AgentCAOnNode:    {"gangd_ca_file of node", "add the new CA certificate to that file; it is reloaded automatically"},
 }
 
-func (f Facts) credentials() []client.Finding {
-	out := expiring(f.Now, "gangd", f.Credentials)
+func (f Facts) credentialFindings() []client.Finding {
+	out := expiringFindings(f.Now, "gangd", f.Credentials)
 	for _, name := range slices.Sorted(maps.Keys(f.Consul.Configs)) {
 		if name != f.Agent { // f.Credentials has more recent data for this agent
-			out = append(out, expiring(f.Now, name, f.Consul.Configs[name].Credentials)...)
+			out = append(out, expiringFindings(f.Now, name, f.Consul.Configs[name].Credentials)...)
 		}
 	}
 	return out
 }
 
-// expiring reports each kind once, because thousands of node certificates may expire together.
-func expiring(now time.Time, where string, all []auth.Credential) (out []client.Finding) {
+// expiringFindings returns findings for the credentials that are due for renewal. It reports each kind once, because
+// thousands of node certificates may expire together.
+func expiringFindings(now time.Time, where string, all []auth.Credential) (out []client.Finding) {
 	for _, kind := range auth.CredentialKinds() {
 		due := slices.DeleteFunc(slices.Clone(all), func(c auth.Credential) bool { return c.Kind != kind || !c.Expiring(now) })
 		if len(due) == 0 {

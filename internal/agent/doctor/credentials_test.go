@@ -13,15 +13,15 @@ func TestExamine_ExpiringCredentials(t *testing.T) {
 	f := healthyFacts()
 	f.Now = time.Date(2027, 1, 10, 12, 0, 0, 0, time.UTC)
 	f.Agent = "gangd-0"
-	in := func(kind auth.CredentialKind, name string, days int) auth.Credential {
+	expiringIn := func(kind auth.CredentialKind, name string, days int) auth.Credential {
 		return auth.Credential{Kind: kind, Name: name, Validity: auth.Validity{Until: f.Now.AddDate(0, 0, days).UnixMilli()}}
 	}
 	f.Credentials = []auth.Credential{
-		in(auth.AgentCertificate, "/renewed.pem", 90), in(auth.NodeCertificate, "n1", 5), in(auth.NodeCertificate, "n2", 3), in(auth.NodeCertificate, "n3", 30),
+		expiringIn(auth.AgentCertificate, "/renewed.pem", 90), expiringIn(auth.NodeCertificate, "n1", 5), expiringIn(auth.NodeCertificate, "n2", 3), expiringIn(auth.NodeCertificate, "n3", 30),
 	}
 	f.Consul.Configs = map[string]ConfigStatus{
-		"gangd-0": {Credentials: []auth.Credential{in(auth.AgentCertificate, "/renewed.pem", 1)}},
-		"gangd-1": {Credentials: []auth.Credential{in(auth.NomadToken, "abc", -1)}},
+		"gangd-0": {Credentials: []auth.Credential{expiringIn(auth.AgentCertificate, "/renewed.pem", 1)}},
+		"gangd-1": {Credentials: []auth.Credential{expiringIn(auth.NomadToken, "abc", -1)}},
 	}
 	var got []string
 	for _, finding := range Examine(f) {

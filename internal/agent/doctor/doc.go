@@ -20,17 +20,18 @@ type Facts struct {
 	Agent string
 	// Credentials are the credentials in that configuration and, on the leader, those of users and nodes.
 	Credentials []auth.Credential
-	// Autoscaled clusters may have no nodes.
+	// Autoscaled is true if the cluster has an autoscaled pool. Having no nodes is then not a problem.
 	Autoscaled bool
 	// TopologyKeys are the node metadata keys that give a node's position in the topology.
 	TopologyKeys []string
 	Consul       Consul
 	Nomad        Nomad
 	Blob         Blob
-	// IsLeader is true if the agent that runs the checks is the leader. Only then are Lanes, Known, Nodes and Ownership set.
+	// IsLeader is true if the agent that runs the checks is the leader. Only then are Lanes, KnownLanes, Nodes and
+	// Ownership set.
 	IsLeader bool
-	// Lanes are the lanes that existed, in the same state, before and after Nomad's jobs were listed. Known is the
-	// set of all lanes that existed afterwards.
+	// Lanes are the lanes that existed, in the same state, before and after Nomad's jobs were listed. KnownLanes is
+	// the set of all lanes that existed afterwards.
 	Lanes     []gang.Lane
 	Known     map[gang.LaneID]bool
 	Nodes     []client.NodeStatus
@@ -44,11 +45,12 @@ type Consul struct {
 	Err error
 	// ElectionErr is the reason why no agent could be elected with gangd's token, or nil.
 	ElectionErr error
-	// Leader is the agent that holds the lock, or empty. Idle means that this agent is not acting as the leader.
+	// Leader is the agent that holds the lock, or empty. LeaderIdle means that the holder of the lock is not acting
+	// as the leader.
 	Leader string
 	Idle   bool
 	Agents []Agent
-	// Configs holds the configuration status of each live agent, by name.
+	// Configs holds the configuration status of each live agent, keyed by the agent's name.
 	Configs map[string]ConfigStatus
 	// Damaged lists the corrupt records that the next leader will set aside.
 	Damaged []Damage
@@ -76,7 +78,7 @@ type Nomad struct {
 type Node struct {
 	Name  string
 	Ready bool
-	// Driver is the reason why the task driver cannot run lanes on the node, or empty.
+	// DriverProblem is the reason why the task driver cannot run lanes on the node, or empty.
 	Driver string
 	GPUs   int
 	Meta   map[string]string
@@ -90,6 +92,6 @@ type Node struct {
 type Blob struct {
 	URL string
 	Err error
-	// Missing holds the keys of recent results that are missing from the store, by gang.
+	// Missing maps a gang to the key of its recent result, if that result is missing from the store.
 	Missing map[gang.ID]string
 }

@@ -13,7 +13,7 @@ func RemovedDriverSettings(nodes []Node) []client.Finding {
 	var findings []client.Finding
 	names := namesByAttribute(nodes, removed.DriverAttribute)
 	for _, message := range slices.Sorted(maps.Keys(names)) {
-		findings = append(findings, client.Finding{Where: listSome(names[message]), Problem: message, Advice: "see docs/reference/releases.md"})
+		findings = append(findings, client.Finding{Where: abbreviateList(names[message]), Problem: message, Advice: "see docs/reference/releases.md"})
 	}
 	return findings
 }

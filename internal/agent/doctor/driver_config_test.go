@@ -10,6 +10,6 @@ func TestRemovedDriverSettings_GroupsNodesByError(t *testing.T) {
 		{Name: "n1", Ready: true, Attributes: stale},
 	})
 	if len(got) != 1 || got[0].Where != "n1, n2" || got[0].Problem != "a was removed" {
-		t.Errorf("the findings are %v", got)
+		t.Errorf("findings = %v, want one for n1 and n2", got)
 	}
 }

@@ -33,17 +33,17 @@ func clockProblem(ahead time.Duration) string {
 // Examine returns all problems in the facts, starting with those that keep gangd from working at all.
 func Examine(f Facts) []client.Finding {
 	found := []client.Finding{} // not nil, so that JSON has an empty list
-	return append(found, slices.Concat(f.consul(), f.nomad(), f.blob(), f.nodes(), f.configuration(), f.credentials(), f.conditions(), f.inconsistencies())...)
+	return append(found, slices.Concat(f.consulFindings(), f.nomadFindings(), f.blobFindings(), f.nodeFindings(), f.configFindings(), f.credentialFindings(), f.conditionFindings(), f.inconsistencies())...)
 }
 
-func (f Facts) conditions() (out []client.Finding) {
+func (f Facts) conditionFindings() (out []client.Finding) {
 	for _, c := range f.Conditions {
 		out = append(out, client.Finding{Where: c.Where, Problem: c.Problem, Advice: c.Remedy})
 	}
 	return out
 }
 
-func (f Facts) consul() (out []client.Finding) {
+func (f Facts) consulFindings() (out []client.Finding) {
 	add := func(problem, remedy string) {
 		out = append(out, client.Finding{Where: "consul", Problem: problem, Advice: remedy})
 	}
@@ -62,14 +62,14 @@ func (f Facts) consul() (out []client.Finding) {
 		add(fmt.Sprintf("%s holds the leader lock but is not serving as leader", f.Consul.Leader), "wait a few seconds in case a failover is in progress; "+
 			"otherwise a previous agent process still holds the lock: the agent's log names the Consul session to destroy")
 	}
-	out = append(out, f.agents()...)
+	out = append(out, f.agentFindings()...)
 	for _, d := range f.Consul.Damaged {
 		add(fmt.Sprintf("record %s is corrupt: %s", d.Key, d.Problem), d.Remedy)
 	}
 	return out
 }
 
-func (f Facts) nomad() (out []client.Finding) {
+func (f Facts) nomadFindings() (out []client.Finding) {
 	add := func(where, problem, remedy string) {
 		out = append(out, client.Finding{Where: where, Problem: problem, Advice: remedy})
 	}
@@ -92,7 +92,7 @@ func (f Facts) nomad() (out []client.Finding) {
 	}
 	for _, n := range f.Nomad.Nodes {
 		if !n.Ready {
-			continue // Facts.nodes reports the unready nodes that matter
+			continue // Facts.nodeFindings reports the unready nodes that matter
 		}
 		if n.Driver != "" {
 			add(n.Name, "the gang task driver is unavailable: "+n.Driver, "install gangd-driver in the client's plugin_dir, add a plugin block and restart Nomad; see the Nomad log for details")
@@ -104,14 +104,14 @@ func (f Facts) nomad() (out []client.Finding) {
 			add(n.Name, "GPUs can be double-booked because another device plugin also offers them as "+strings.Join(n.DuplicateGroups, ", "),
 				`disable that plugin on this node, and restart its Nomad client; gangd-device serves nvidia/gpu jobs with grouping = "shared"`)
 		}
-		if lacks := slices.DeleteFunc(slices.Clone(f.TopologyKeys), func(key string) bool { return n.Meta[key] != "" }); len(lacks) > 0 {
-			add(n.Name, "incomplete topology metadata: "+strings.Join(lacks, ", "), "set it in the Nomad client's meta block, or change the levels in gangd's topology block")
+		if missingKeys := slices.DeleteFunc(slices.Clone(f.TopologyKeys), func(key string) bool { return n.Meta[key] != "" }); len(missingKeys) > 0 {
+			add(n.Name, "incomplete topology metadata: "+strings.Join(missingKeys, ", "), "set it in the Nomad client's meta block, or change the levels in gangd's topology block")
 		}
 	}
 	return out
 }
 
-func (f Facts) blob() (out []client.Finding) {
+func (f Facts) blobFindings() (out []client.Finding) {
 	if err := f.Blob.Err; err != nil {
 		return []client.Finding{{Where: "blob", Problem: fmt.Sprintf("gangd cannot write, read and delete objects in %s: %v", f.Blob.URL, err),
 			Advice: "check the store's server, the url, the mount of a file:// store, and the permissions of gangd's user or credentials"}}
@@ -132,8 +132,8 @@ var remedies = map[cluster.HealthCheck]string{
 	cluster.CheckGangFailures: "read the logs of the failed attempts; to keep the node out of service, run `nomad node eligibility -disable`",
 }
 
-// nodes reports the node problems that the leader sees.
-func (f Facts) nodes() (out []client.Finding) {
+// nodeFindings reports the node problems that the leader sees.
+func (f Facts) nodeFindings() (out []client.Finding) {
 	for _, n := range f.Nodes {
 		add := func(problem, remedy string) {
 			out = append(out, client.Finding{Where: cmp.Or(n.Name, n.ID), Problem: problem, Advice: remedy})
@@ -165,10 +165,10 @@ func (f Facts) inconsistencies() (out []client.Finding) {
 	if !f.IsLeader {
 		return nil
 	}
-	out = f.strays()
+	out = f.strayJobFindings()
 	for _, l := range f.Lanes {
-		held := l.State == gang.LaneIdle || l.State == gang.LaneBusy
-		if held && f.Nomad.Err == nil && f.Nomad.Jobs[l.ID] == "" {
+		needsJob := l.State == gang.LaneIdle || l.State == gang.LaneBusy
+		if needsJob && f.Nomad.Err == nil && f.Nomad.Jobs[l.ID] == "" {
 			out = append(out, client.Finding{Where: "nomad", Problem: fmt.Sprintf("job %s is missing, but its lane is %s", l.Job, l.State),
 				Advice: "`gangd doctor -fix` closes the lane and requeues its gang", Lane: string(l.ID)})
 		}

@@ -69,13 +69,13 @@ func TestExamine_ReportsEachProblem(t *testing.T) {
 		f := healthyFacts()
 		mutate(&f)
 		got := Examine(f)
-		is := func(one client.Finding) bool {
+		matches := func(one client.Finding) bool {
 			return strings.HasPrefix(one.Where+": "+one.Problem, want) && one.Advice != ""
 		}
-		if want == "" && len(got) == 0 || want != "" && len(got) == 1 && is(got[0]) {
+		if want == "" && len(got) == 0 || want != "" && len(got) == 1 && matches(got[0]) {
 			continue
 		}
-		t.Errorf("%s: found %+v", want, got)
+		t.Errorf("want only the finding %s, got %+v", want, got)
 	}
 }
 
@@ -86,6 +86,6 @@ func TestExamine_ReportsNoStraysWithoutALeader(t *testing.T) {
 	f.Known = nil
 	f.Lanes = nil
 	if got := Examine(f); slices.ContainsFunc(got, func(one client.Finding) bool { return one.Job != "" }) {
-		t.Errorf("found %+v", got)
+		t.Errorf("findings = %+v, want none about a job", got)
 	}
 }

@@ -12,10 +12,10 @@ import (
 
 // Isolation holds the facts that determine whether tenants can reach each other on a node.
 type Isolation struct {
-	// Templates are the valid templates, by name.
+	// Templates holds the valid templates, keyed by name.
 	Templates map[string]TemplateAccess
 	Nodes     []Node
-	// PublicBlobDir is the directory of a file:// store if every user can enter it.
+	// PublicBlobDir is the directory of a file:// store that every local user can enter. Otherwise it is empty.
 	PublicBlobDir string
 }
 
@@ -25,11 +25,11 @@ type TemplateAccess struct {
 	User      string
 	Overrides *gang.OverridePolicy
 	Needs     gang.Isolation
-	// InputAsRoot is true if tenants can use the template, and it names no user.
+	// InputAsRoot is true if the template would process tenants' input as root: tenants can use it, and it names no user.
 	InputAsRoot bool
 }
 
-// Warnings names the files and processes that tenants' own code can reach.
+// Warnings returns a warning for each way in which tenants' code can reach other tenants' files or processes.
 func (i Isolation) Warnings() (out []client.Finding) {
 	for _, name := range slices.Sorted(maps.Keys(i.Templates)) {
 		t := i.Templates[name]

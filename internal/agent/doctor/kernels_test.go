@@ -23,7 +23,7 @@ func TestIsolation_ReportsKernelsOnlyForTemplatesThatNeedMore(t *testing.T) {
 	}
 	facts := Isolation{Nodes: nodes, Templates: map[string]TemplateAccess{"wan": {}}}
 	if got := slices.Concat(facts.Findings(), facts.Warnings()); len(got) > 0 {
-		t.Errorf("without tenants' code: %v", got)
+		t.Errorf("findings without a template that runs tenants' code = %v, want none", got)
 	}
 
 	facts.Templates["jobspec"] = TemplateAccess{Needs: gang.Isolation{TenantCode: true, RunAs: true}}

@@ -24,7 +24,8 @@ func (f Facts) UnrecordedLanes() []gang.LaneID {
 	})
 }
 
-func (f Facts) strays() (out []client.Finding) {
+// strayJobFindings reports the Nomad jobs of this installation whose lanes have no record.
+func (f Facts) strayJobFindings() (out []client.Finding) {
 	for _, lane := range f.UnrecordedLanes() {
 		job := f.Nomad.Jobs[lane]
 		stray := client.Finding{Where: "nomad", Problem: fmt.Sprintf("job %s belongs to a lane that does not exist", job), Advice: "`gangd doctor -fix` purges it", Job: job}

@@ -16,7 +16,7 @@ func TestStrays_PurgesOnlyOwnJobs(t *testing.T) {
 		}},
 	}
 	var purged []string
-	for _, finding := range f.strays() {
+	for _, finding := range f.strayJobFindings() {
 		purged = append(purged, finding.Job)
 	}
 	if want := []string{"orphan", "stray", "outdated"}; !slices.Equal(purged, want) {

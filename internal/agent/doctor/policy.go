@@ -14,20 +14,20 @@ import (
 type Access struct {
 	Authenticated bool
 	Policy        policy.Rules
-	// Tiers maps each tier to whether it preempts other tiers.
+	// TierPreempts maps each tier to whether it preempts other tiers.
 	Tiers map[string]bool
 	// VideoTemplates are the templates of the video service's models.
 	VideoTemplates []string
 }
 
-// Warnings names the ways in which one tenant could still harm others.
+// Warnings returns a warning for each way in which one tenant could still harm others.
 func (a Access) Warnings() (out []client.Finding) {
 	if !a.Authenticated {
 		return []client.Finding{{Where: "gangd", Problem: "authentication is disabled, so any client can act as any tenant, or as an operator",
 			Advice: "enable it before tenants share the cluster; see docs/operate/security.md#secure-a-running-cluster"}}
 	}
-	warn := func(open func(policy.Tenant) bool, problem, remedy string) {
-		if tenants := a.tenantsWhere(open); tenants != "" {
+	warn := func(affected func(policy.Tenant) bool, problem, remedy string) {
+		if tenants := a.tenantsWhere(affected); tenants != "" {
 			out = append(out, client.Finding{Where: "policy", Problem: tenants + " " + problem, Advice: remedy})
 		}
 	}
@@ -37,7 +37,7 @@ func (a Access) Warnings() (out []client.Finding) {
 			"set templates in tenant_defaults")
 	}
 	for _, name := range slices.Sorted(maps.Keys(a.Tiers)) {
-		uses := func(t policy.Tenant) bool { return submits(t) && t.Tiers.Allows(name) }
+		uses := func(t policy.Tenant) bool { return canSubmit(t) && t.Tiers.Allows(name) }
 		var unset []string
 		if a.Policy.Tiers[name].MaxRun == 0 {
 			unset = append(unset, "max_run")
@@ -50,9 +50,9 @@ func (a Access) Warnings() (out []client.Finding) {
 				fmt.Sprintf("set %s in its tier block, or tiers in tenant_defaults", strings.Join(unset, " and ")))
 		}
 	}
-	warn(func(t policy.Tenant) bool { return submits(t) && t.MaxNonPreemptibleGPUs == nil },
+	warn(func(t policy.Tenant) bool { return canSubmit(t) && t.MaxNonPreemptibleGPUs == nil },
 		"may hold every GPU with preemptible = false", "set max_non_preemptible_gpus in tenant_defaults")
-	warn(func(t policy.Tenant) bool { return submits(t) && t.SubmissionsPerMinute == 0 },
+	warn(func(t policy.Tenant) bool { return canSubmit(t) && t.SubmissionsPerMinute == 0 },
 		"may submit gangs at any rate", "set submissions_per_minute in tenant_defaults")
 	return out
 }
@@ -63,8 +63,8 @@ func (a Access) TakesTenantInput(template string) bool {
 	return slices.Contains(a.VideoTemplates, template) || a.tenantsWhere(mayUse) != ""
 }
 
-// submits reports whether a tenant can submit any gang.
-func submits(t policy.Tenant) bool {
+// canSubmit reports whether a tenant can submit any gang.
+func canSubmit(t policy.Tenant) bool {
 	none := func(l policy.Allowlist) bool { return l != nil && len(l) == 0 }
 	return !none(t.Templates) && !none(t.Tiers)
 }

@@ -1,4 +1,4 @@
-// Package handover decides when a leader steps down because it has lost a service that another agent still has.
+// Package handover decides when a leader steps down because it cannot use a service that another agent can still use.
 package handover
 
 import (
@@ -9,7 +9,8 @@ import (
 const (
 	// Poll is how often an agent calls Timer.Due.
 	Poll = 5 * time.Second
-	// firstWait lets the other agents notice and publish an outage that affects them too.
+	// firstWait is how long a leader waits before its first handover in an outage. It lets the other agents notice
+	// and publish an outage that affects them too.
 	firstWait = 15 * time.Second
 )
 
@@ -38,8 +39,8 @@ func (o Outages) worseThan(other Outages) bool {
 // Timer schedules one agent's handovers. The wait doubles after each handover during an outage, so that leadership
 // does not flap if the healthier agent cannot lead. The zero value is ready to use.
 type Timer struct {
-	since time.Time
-	count int
+	waitingSince time.Time
+	handovers    int
 }
 
 // Due reports whether the agent should step down now. successors holds the outages of the agents that could replace
@@ -49,12 +50,12 @@ func (t *Timer) Due(now time.Time, own Outages, successors []Outages) bool {
 	case own == Outages{}:
 		*t = Timer{}
 	case !slices.ContainsFunc(successors, own.worseThan):
-		t.since = time.Time{}
-	case t.since.IsZero():
-		t.since = now
-	case now.Sub(t.since) >= firstWait<<t.count:
-		t.since = time.Time{}
-		t.count++
+		t.waitingSince = time.Time{}
+	case t.waitingSince.IsZero():
+		t.waitingSince = now
+	case now.Sub(t.waitingSince) >= firstWait<<t.handovers:
+		t.waitingSince = time.Time{}
+		t.handovers++
 		return true
 	}
 	return false

@@ -6,9 +6,9 @@ import (
 	"github.com/gangd/gangd/internal/node/link/linkpb"
 )
 
-func TestExitSentence_QuotesTheLastLine(t *testing.T) {
+func TestDescribeExit_QuotesTheLastLine(t *testing.T) {
 	for line, want := range map[string]string{"": "killed by signal 6", "double free": "killed by signal 6 (its last line: double free)"} {
-		if got := exitSentence(&linkpb.RankExit{Signal: 6, LastLine: line}); got != want {
+		if got := describeExit(&linkpb.RankExit{Signal: 6, LastLine: line}); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

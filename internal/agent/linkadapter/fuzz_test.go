@@ -23,10 +23,10 @@ import (
 )
 
 const (
-	hosts   = 3
-	perHost = 4
-	// maxRecord is the largest acceptable record of a two-member gang, or of its lanes, in bytes.
-	maxRecord = 16 << 10
+	hosts       = 3
+	gpusPerHost = 4
+	// maxRecordBytes is the largest acceptable record of a two-member gang, or of its lanes, in bytes.
+	maxRecordBytes = 16 << 10
 )
 
 // testCluster is a coordinator core with three nodes, two of which run a gang. All node input reaches the core as
@@ -71,7 +71,7 @@ func newTestCluster(t testing.TB) *testCluster {
 		tc.report(k, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Accepted{Accepted: &linkpb.RunAccepted{Gang: string(tc.id), Attempt: 1, MasterPort: 20000}}})
 	}
 	if s := tc.state(); s != gang.Running {
-		t.Fatalf("the gang is %s", s)
+		t.Fatalf("gang state = %s, want running", s)
 	}
 	return tc
 }
@@ -108,7 +108,7 @@ func (tc *testCluster) lead(found msg.Restored, index uint64) {
 }
 
 func gpusOf(host int) []*linkpb.Gpu {
-	gpus := make([]*linkpb.Gpu, perHost)
+	gpus := make([]*linkpb.Gpu, gpusPerHost)
 	for i := range gpus {
 		gpus[i] = &linkpb.Gpu{Uuid: fmt.Sprintf("GPU-%d-%d", host, i), Index: uint32(i), Model: "H100-80GB", MemoryMib: 81559, Healthy: true}
 	}
@@ -139,7 +139,7 @@ func (tc *testCluster) step(in msg.Input) {
 	out := tc.core.Step(tc.now, in)
 	for _, batch := range out.Batches {
 		for _, c := range batch {
-			if len(c.Value) > maxRecord {
+			if len(c.Value) > maxRecordBytes {
 				tc.t.Fatalf("after a %T the record %s has %d bytes", in, c.Key, len(c.Value))
 			}
 			tc.kv[c.Key] = c.Value
@@ -160,7 +160,7 @@ func (tc *testCluster) step(in msg.Input) {
 			}
 		}
 		if to, order := Order(a, "file:///blobs"); order != nil && to.Lane == "" {
-			tc.t.Fatalf("%T is for nobody", a)
+			tc.t.Fatalf("the order for %T has no recipient", a)
 		} else if run := order.GetRun(); run != nil {
 			tc.runs = append(tc.runs, run)
 		}
@@ -208,7 +208,7 @@ func splitStream(text []byte, visit func(one []byte)) {
 }
 
 // oversized is longer than any text that a node may add to a record.
-var oversized = strings.Repeat("x", 2*maxRecord)
+var oversized = strings.Repeat("x", 2*maxRecordBytes)
 
 // sampleReports returns named sequences of reports from a keeper that runs the gang. They cover the kinds of report,
 // and out-of-range values.
@@ -217,7 +217,7 @@ func sampleReports(tc *testCluster) map[string][]*linkpb.KeeperReport {
 	sum := strings.Repeat("ab", 32)
 	video := &linkpb.Artifact{Key: gang.ResultPrefix(tc.id) + sum + ".mp4", Sha256: sum, Bytes: 7, ContentType: "video/mp4"}
 	if artifact(id, video) == nil {
-		tc.t.Fatalf("%s is no result of gang %s", video.Key, id)
+		tc.t.Fatalf("%s is not accepted as a result of gang %s", video.Key, id)
 	}
 	step := func(rank, i uint32) *linkpb.KeeperReport {
 		return &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Step{Step: &linkpb.Step{Gang: id, Attempt: 1, Rank: rank, I: i, N: 20, Millis: 100, Crc: i, Finite: true,
@@ -250,14 +250,14 @@ func sampleReports(tc *testCluster) map[string][]*linkpb.KeeperReport {
 			{Report: &linkpb.KeeperReport_Clocks{Clocks: &linkpb.Clocks{GpuUuid: "GPU-0-0", Reasons: []string{"heat"}}}},
 			result(video, nil), ended(linkpb.Outcome_OUTCOME_SUCCEEDED, ""),
 		},
-		"fails":    {step(0, 2), exits, fails(msg.ClassPeerLost, "rank 0 is gone", nil), ended(linkpb.Outcome_OUTCOME_RANK_LOST, "killed"), closes},
-		"is wrong": {step(0, 2), warns, fails(msg.ClassDisputed, "step 2", proto.Uint32(3))},
+		"fails":                   {step(0, 2), exits, fails(msg.ClassPeerLost, "rank 0 is gone", nil), ended(linkpb.Outcome_OUTCOME_RANK_LOST, "killed"), closes},
+		"computes a wrong result": {step(0, 2), warns, fails(msg.ClassDisputed, "step 2", proto.Uint32(3))},
 		"is stopped": {
 			{Report: &linkpb.KeeperReport_Refused{Refused: &linkpb.OrderRefused{Gang: id, Attempt: 1, Reason: "no"}}},
 			ended(linkpb.Outcome_OUTCOME_TASK_STOPPED, oversized), closes,
 		},
-		"comes back": {{Report: &linkpb.KeeperReport_Admit{Admit: &linkpb.Admit{State: linkpb.LaneState_LANE_STATE_BUSY, Gang: id, Attempt: 1, Address: oversized, Fence: &linkpb.Fence{Epoch: 1, Index: 1}}}}},
-		"has no measure": {
+		"reconnects": {{Report: &linkpb.KeeperReport_Admit{Admit: &linkpb.Admit{State: linkpb.LaneState_LANE_STATE_BUSY, Gang: id, Attempt: 1, Address: oversized, Fence: &linkpb.Fence{Epoch: 1, Index: 1}}}}},
+		"sends oversized values": {
 			{Report: &linkpb.KeeperReport_Stage{Stage: &linkpb.Stage{Gang: id, Attempt: 1, Stage: oversized}}},
 			odd(0), odd(1), odd(3),
 			result(&linkpb.Artifact{Key: video.Key, Sha256: sum, Bytes: 7, ContentType: oversized}, nil),
@@ -330,7 +330,7 @@ func (tc *testCluster) checkInvariants() {
 	records := tc.records()
 	tc.step(msg.CancelRequest{ID: tc.id})
 	if _, err := json.Marshal(tc.answer.Statuses); err != nil || len(tc.answer.Statuses) != 1 {
-		tc.t.Fatalf("the gang cannot be shown: %v", err)
+		tc.t.Fatalf("the gang's status is missing, or cannot be encoded: %v", err)
 	}
 	damages, err := recovery.Damages(records)
 	if err != nil || len(damages) > 0 {

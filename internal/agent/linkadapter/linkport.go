@@ -33,7 +33,7 @@ func Input(e link.Event) msg.Input {
 	case link.Checked:
 		return msg.NodeChecked{UUIDs: e.UUIDs, ID: e.Result.Id, Reached: e.Result.Reached, BlobError: e.Result.BlobError}
 	case link.Sampled:
-		return sampled(e)
+		return samplesInput(e)
 	case link.DriverGone:
 		return msg.DriverDown{UUIDs: e.UUIDs}
 	case link.Inventory:
@@ -174,12 +174,12 @@ func keeperInput(from msg.Keeper, r *linkpb.KeeperReport) msg.Input {
 		return msg.KeeperResult{Keeper: from, Run: runOf(m.Gang, m.Attempt), Artifact: artifact(m.Gang, m.Artifact), Thumbnail: artifact(m.Gang, m.Thumbnail),
 			Warning: m.Artifact.GetWarning(), Incomplete: m.Artifact.GetIncomplete(), FinalPart: m.GetFinalPart(), Exited: m.Exited, Uploading: m.Uploading}
 	default:
-		return keeperEnd(from, r)
+		return keeperEndInput(from, r)
 	}
 }
 
-// keeperEnd converts the reports that lead to the end of a run or a lane.
-func keeperEnd(from msg.Keeper, report any) msg.Input {
+// keeperEndInput converts the reports that lead to the end of a run or a lane.
+func keeperEndInput(from msg.Keeper, report any) msg.Input {
 	switch r := report.(type) {
 	case *linkpb.KeeperReport_StoreWait:
 		m := r.StoreWait
@@ -202,7 +202,7 @@ func keeperEnd(from msg.Keeper, report any) msg.Input {
 		return msg.KeeperInterrupted{Keeper: from, Run: runOf(m.Gang, m.Attempt), Message: m.Message, Signal: m.Signal}
 	case *linkpb.KeeperReport_RankExit:
 		m := r.RankExit
-		return msg.KeeperRankExit{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), Message: exitSentence(m), OOMKilled: m.OutOfMemory,
+		return msg.KeeperRankExit{Keeper: from, Run: runOf(m.Gang, m.Attempt), Rank: int(m.Rank), Message: describeExit(m), OOMKilled: m.OutOfMemory,
 			ExitCode: exitCode(m.ExitCode, m.Signal)}
 	case *linkpb.KeeperReport_Ended:
 		m := r.Ended
@@ -294,7 +294,8 @@ func shards(all []*linkpb.Shard) []msg.Shard {
 	return out
 }
 
-func exitSentence(m *linkpb.RankExit) string {
+// describeExit describes how a rank exited, for the gang's user.
+func describeExit(m *linkpb.RankExit) string {
 	last := ""
 	if m.LastLine != "" {
 		last = fmt.Sprintf(" (its last line: %s)", m.LastLine)
@@ -368,7 +369,7 @@ func resumeKey(a msg.StartRun) string {
 	return checkpoint.Locate(a.Run.Gang, *a.Resume).Key()
 }
 
-func commit(a msg.CommitRun) *linkpb.Commit {
+func commitOrder(a msg.CommitRun) *linkpb.Commit {
 	m := checkpoint.Manifest{Gang: a.Run.Gang, Fence: a.Fence, Saved: a.Saved, Model: a.Model, Shards: make([]checkpoint.Shard, 0, len(a.Shards))}
 	for _, s := range a.Shards {
 		m.Shards = append(m.Shards, checkpoint.Shard(s))
@@ -408,7 +409,7 @@ func Order(a msg.Action, blobURL string) (to link.Keeper, order *linkpb.KeeperOr
 			Barrier: a.Barrier, Collect: a.Collect, Urgent: a.Urgent, Passive: a.Passive, SelfSaving: a.SelfSaving,
 			CommittedStep: new(uint32(a.CommittedStep)), Version: a.Version, WithheldSignals: a.WithheldSignals, Local: a.Local}}}
 	case msg.CommitRun:
-		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Commit{Commit: commit(a)}}
+		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Commit{Commit: commitOrder(a)}}
 	case msg.CompleteRun:
 		return link.Keeper(a.To), &linkpb.KeeperOrder{Order: &linkpb.KeeperOrder_Complete{Complete: &linkpb.RunRef{
 			Gang: string(a.Run.Gang), Attempt: uint32(a.Run.Attempt)}}}

@@ -12,7 +12,7 @@ import (
 // A node's oversized strings and extreme numbers reach neither a record nor a response.
 func TestInput_LimitsOversizedValues(t *testing.T) {
 	tc := newTestCluster(t)
-	for _, r := range sampleReports(tc)["has no measure"] {
+	for _, r := range sampleReports(tc)["sends oversized values"] {
 		tc.report(tc.keepers[0], r)
 	}
 	tc.checkInvariants()
@@ -40,7 +40,7 @@ func TestOrder_SendsInputsToEachMember(t *testing.T) {
 	}
 	for member, run := range tc.runs {
 		if a := run.Inputs["image"]; a.GetKey() != inputImage.Key || a.GetSha256() != inputImage.SHA256 || a.GetBytes() != inputImage.Bytes {
-			t.Errorf("member %d is told of %v", member, run.Inputs)
+			t.Errorf("member %d got the inputs %v, want the image", member, run.Inputs)
 		}
 	}
 }
@@ -53,9 +53,9 @@ func TestInput_LimitsTheRanksOfAStep(t *testing.T) {
 	}
 	in := keeperInput(msg.Keeper{}, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Step{Step: step}}).(msg.KeeperStep)
 	if in.I != 5 || in.NotFinite || in.N != 9 || len(in.Others) != cluster.MaxGPUsPerNode {
-		t.Fatalf("it is told %+v", in)
+		t.Fatalf("input = %+v, want step 5 of 9 with MaxGPUsPerNode other ranks", in)
 	}
 	if o := in.Others[1]; o.Rank != 2 || o.I != 4 || o.CRC != 7 || !o.NotFinite {
-		t.Errorf("the third rank tells %+v", o)
+		t.Errorf("step of rank 2 = %+v, want step 4 with CRC 7, not finite", o)
 	}
 }

@@ -14,19 +14,21 @@ const maxParkedBytes = 1 << 45
 
 func parkedBytes(n uint64) int64 { return int64(min(n, maxParkedBytes)) }
 
-// isModel reports whether a keeper's text could be a Spec.Model. It becomes part of lane keys and records.
-func isModel(model string) bool { return gang.IsLabel(gang.ModelName(model)) }
+// isValidModel reports whether text from a keeper could be a Spec.Model. The text must be validated, because it
+// becomes part of lane keys and records.
+func isValidModel(model string) bool { return gang.IsLabel(gang.ModelName(model)) }
 
-// parkingReport returns nil if the report names no valid model for its lane.
+// parkingReport converts a keeper's report of its parked models. It returns nil if the report names no valid model
+// for its lane.
 func parkingReport(from msg.Keeper, m *linkpb.Parking) msg.Input {
-	if !isModel(m.GetModel()) {
+	if !isValidModel(m.GetModel()) {
 		return nil
 	}
 	p := gang.Parking{BudgetBytes: parkedBytes(m.BudgetBytes), ActiveBytes: parkedBytes(m.ActiveBytes)}
 	for _, parked := range m.Models[:min(len(m.Models), gang.MaxParkedModels)] {
 		model := parked.GetModel()
 		listed := slices.ContainsFunc(p.Models, func(o gang.ParkedModel) bool { return o.Model == model })
-		if isModel(model) && model != m.Model && !listed {
+		if isValidModel(model) && model != m.Model && !listed {
 			p.Models = append(p.Models, gang.ParkedModel{Model: model, Bytes: parkedBytes(parked.Bytes), Loading: parked.Loading})
 		}
 	}
@@ -34,12 +36,12 @@ func parkingReport(from msg.Keeper, m *linkpb.Parking) msg.Input {
 	return msg.KeeperParking{Keeper: from, Parking: p, Model: m.Model, NoPreload: m.NoPreload}
 }
 
-// readyReport returns nil if the report names an invalid model.
+// readyReport converts a keeper's report that its lane is ready. It returns nil if the report names an invalid model.
 func readyReport(from msg.Keeper, m *linkpb.LaneReady) msg.Input {
 	switch {
 	case m.GetModel() == "":
 		return msg.KeeperReady{Keeper: from}
-	case !isModel(m.Model):
+	case !isValidModel(m.Model):
 		return nil
 	}
 	return msg.KeeperModelReady{

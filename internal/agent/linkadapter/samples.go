@@ -16,7 +16,7 @@ const (
 	maxWatts     = 100_000
 )
 
-func sampled(e link.Sampled) (in msg.GPUsSampled) {
+func samplesInput(e link.Sampled) (in msg.GPUsSampled) {
 	upTo := func(value *uint32, limit uint32) *int {
 		if value == nil || *value > limit {
 			return nil

@@ -55,7 +55,7 @@ type Exec struct {
 // ExecEvent is the stage of an Exec request that an entry records.
 type ExecEvent string
 
-// The events.
+// The valid values of ExecEvent.
 const (
 	ExecDenied  ExecEvent = "denied"
 	ExecStarted ExecEvent = "started"
@@ -66,9 +66,9 @@ const (
 type Log struct {
 	log hclog.Logger
 
-	mu     sync.Mutex
-	file   *logfile.Writer // if nil, entries go to the agent's log
-	failed bool
+	mu              sync.Mutex
+	file            *logfile.Writer // if nil, entries go to the agent's log
+	lastWriteFailed bool
 }
 
 // ToLog returns a Log that writes to the agent's log.
@@ -101,10 +101,10 @@ func (l *Log) Write(e Entry) {
 	if err != nil {
 		l.log.Info(string(line))
 	}
-	if err != nil && !l.failed {
+	if err != nil && !l.lastWriteFailed {
 		l.log.Error("failed to write the audit log; logging entries here until it recovers", "path", l.file.Path, "error", err)
 	}
-	l.failed = err != nil
+	l.lastWriteFailed = err != nil
 }
 
 // Close closes the file.

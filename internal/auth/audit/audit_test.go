@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-func entries(t *testing.T, path string) []Entry {
+func readEntries(t *testing.T, path string) []Entry {
 	t.Helper()
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -45,7 +45,7 @@ func TestLog_RotatesWithinItsLimits(t *testing.T) {
 	}
 	files, err := filepath.Glob(path + "*")
 	if err != nil || len(files) != keep+1 {
-		t.Fatalf("%v: there are %v", err, files)
+		t.Fatalf("error = %v, files = %v; want the log and two rotated files", err, files)
 	}
 	want := 149
 	for _, name := range []string{path, path + ".1", path + ".2"} {
@@ -53,10 +53,10 @@ func TestLog_RotatesWithinItsLimits(t *testing.T) {
 		if err != nil || info.Size() > maxBytes || info.Mode().Perm() != 0o600 {
 			t.Errorf("%s: %v, %v", name, info, err)
 		}
-		all := entries(t, name)
+		all := readEntries(t, name)
 		for i := len(all) - 1; i >= 0; i-- {
 			if all[i].Status != want {
-				t.Fatalf("%s has %d where %d should be", name, all[i].Status, want)
+				t.Fatalf("%s has entry %d, want %d", name, all[i].Status, want)
 			}
 			want--
 		}
@@ -79,7 +79,7 @@ func TestLog_FallsBackToTheAgentLog(t *testing.T) {
 	}
 	l.Write(Entry{Path: "/second"}) // triggers a rotation
 	if !bytes.Contains(out.Bytes(), []byte("/second")) {
-		t.Errorf("the agent's log has %s", out.String())
+		t.Errorf("the agent's log lacks the second entry: %s", out.String())
 	}
 }
 
@@ -100,9 +100,9 @@ func TestLog_KeepsItsSizeLimitIfRotationFails(t *testing.T) {
 	}
 	info, err := os.Stat(path)
 	if err != nil || info.Size() > maxBytes {
-		t.Errorf("%v, %v", info, err)
+		t.Errorf("Stat = %v, %v; want a file within the size limit", info, err)
 	}
-	if written := len(entries(t, path)) + bytes.Count(out.Bytes(), []byte(`"status"`)); written != 20 {
+	if written := len(readEntries(t, path)) + bytes.Count(out.Bytes(), []byte(`"status"`)); written != 20 {
 		t.Errorf("%d of 20 entries are in the file or the agent's log", written)
 	}
 }

@@ -20,23 +20,23 @@ type Counter struct {
 func New(limit int) *Counter { return &Counter{limit: limit, held: make(map[string]int)} }
 
 // Acquire takes a slot for the client. It returns false if the client is at its limit.
-func (t *Counter) Acquire(client string) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.held[client] >= t.limit {
+func (c *Counter) Acquire(client string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.held[client] >= c.limit {
 		return false
 	}
-	t.held[client]++
+	c.held[client]++
 	return true
 }
 
 // Release frees a slot taken by Acquire.
-func (t *Counter) Release(client string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.held[client]--
-	if t.held[client] == 0 {
-		delete(t.held, client)
+func (c *Counter) Release(client string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.held[client]--
+	if c.held[client] == 0 {
+		delete(c.held, client)
 	}
 }
 
@@ -60,7 +60,7 @@ func (l perHostListener) Accept() (net.Conn, error) {
 		}
 		from := host(conn.RemoteAddr())
 		if l.open.Acquire(from) {
-			return &countedConn{Conn: conn, closed: func() { l.open.Release(from) }}, nil
+			return &countedConn{Conn: conn, release: func() { l.open.Release(from) }}, nil
 		}
 		conn.Close()
 	}
@@ -77,13 +77,13 @@ func host(address net.Addr) string {
 
 type countedConn struct {
 	net.Conn
-	once   sync.Once
-	closed func()
+	once    sync.Once
+	release func()
 }
 
 // Close implements net.Conn.
 func (c *countedConn) Close() error {
 	err := c.Conn.Close()
-	c.once.Do(c.closed)
+	c.once.Do(c.release)
 	return err
 }

@@ -45,7 +45,7 @@ func TestListen_LimitsConnectionsPerHost(t *testing.T) {
 	}
 	dial("127.0.0.2")
 	if other := <-accepted; host(other.RemoteAddr()) != "127.0.0.2" {
-		t.Errorf("%s was let in", other.RemoteAddr())
+		t.Errorf("accepted a connection from %s, want 127.0.0.2", other.RemoteAddr())
 	}
 	first.Close()
 	first.Close() // a second Close must not free another slot

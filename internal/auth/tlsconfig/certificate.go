@@ -84,6 +84,7 @@ func (f Files) Server(protocol, nodeCA string, log hclog.Logger) (*tls.Config, e
 	return cfg, nil
 }
 
+// server holds a server's TLS configuration, and reloads it when its files change.
 type server struct {
 	files            Files
 	protocol, nodeCA string
@@ -100,11 +101,11 @@ func (s *server) load() (*tls.Config, error) {
 	if s.files.Cert == "" || s.files.Key == "" {
 		return nil, errors.New("serving TLS requires a certificate and its key")
 	}
-	own, err := s.files.loadKeyPair()
+	certificates, err := s.files.loadKeyPair()
 	if err != nil {
 		return nil, err
 	}
-	cfg := &tls.Config{MinVersion: minVersion, Certificates: own, NextProtos: []string{s.protocol}}
+	cfg := &tls.Config{MinVersion: minVersion, Certificates: certificates, NextProtos: []string{s.protocol}}
 	if s.nodeCA != "" {
 		cfg.ClientAuth = tls.RequireAndVerifyClientCert
 		cfg.ClientCAs, err = loadCertPool(s.nodeCA)
@@ -125,8 +126,8 @@ func (s *server) modTimes() (at [3]time.Time) {
 func (s *server) current() *tls.Config {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	stamp := s.modTimes()
-	if stamp == s.loadedModTimes {
+	modTimes := s.modTimes()
+	if modTimes == s.loadedModTimes {
 		return s.config
 	}
 	next, err := s.load()
@@ -138,7 +139,7 @@ func (s *server) current() *tls.Config {
 		return s.config
 	}
 	s.config = next
-	s.loadedModTimes = stamp
+	s.loadedModTimes = modTimes
 	s.lastError = ""
 	return next
 }

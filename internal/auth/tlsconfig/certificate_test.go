@@ -71,19 +71,19 @@ func TestHandshake_VerifiesBothPeers(t *testing.T) {
 		change func(*tls.Config)
 		ok     bool
 	}{
-		"the same CA":        {serverOnlyTLS, Files{CA: trustedCA.File}, nil, true},
-		"another CA":         {serverOnlyTLS, Files{CA: otherCA.File}, nil, false},
-		"the system's CAs":   {serverOnlyTLS, Files{}, nil, false},
-		"under its name":     {serverOnlyTLS, Files{CA: trustedCA.File, ServerName: "gangd"}, nil, true},
-		"under another name": {serverOnlyTLS, Files{CA: trustedCA.File, ServerName: "consul"}, nil, false},
+		"the same CA":          {serverOnlyTLS, Files{CA: trustedCA.File}, nil, true},
+		"another CA":           {serverOnlyTLS, Files{CA: otherCA.File}, nil, false},
+		"the system's CAs":     {serverOnlyTLS, Files{}, nil, false},
+		"matching server name": {serverOnlyTLS, Files{CA: trustedCA.File, ServerName: "gangd"}, nil, true},
+		"wrong server name":    {serverOnlyTLS, Files{CA: trustedCA.File, ServerName: "consul"}, nil, false},
 		"TLS 1.1": {serverOnlyTLS, Files{CA: trustedCA.File}, func(c *tls.Config) {
 			c.MinVersion = tls.VersionTLS10
 			c.MaxVersion = tls.VersionTLS11
 		}, false},
-		"a node without a certificate":        {mutualTLS, Files{CA: trustedCA.File}, nil, false},
-		"a node with one of another CA":       {mutualTLS, Files{CA: trustedCA.File, Cert: otherCert, Key: otherKey}, nil, false},
-		"a node with a certificate":           {mutualTLS, Files{CA: trustedCA.File, Cert: nodeCert, Key: nodeKey}, nil, true},
-		"a node with one where none is asked": {serverOnlyTLS, Files{CA: trustedCA.File, Cert: nodeCert, Key: nodeKey}, nil, true},
+		"a node without a certificate":                   {mutualTLS, Files{CA: trustedCA.File}, nil, false},
+		"a node with a certificate from another CA":      {mutualTLS, Files{CA: trustedCA.File, Cert: otherCert, Key: otherKey}, nil, false},
+		"a node with a certificate":                      {mutualTLS, Files{CA: trustedCA.File, Cert: nodeCert, Key: nodeKey}, nil, true},
+		"a node with a certificate that is not required": {serverOnlyTLS, Files{CA: trustedCA.File, Cert: nodeCert, Key: nodeKey}, nil, true},
 	} {
 		cfg, err := c.client.Client("127.0.0.1")
 		if err != nil {
@@ -134,7 +134,7 @@ func TestServer_ReloadsCertificates(t *testing.T) {
 	check := func(want string) {
 		t.Helper()
 		if commonName, err := handshake(address, client); commonName != want {
-			t.Errorf("it is %q, %v, want %q", commonName, err, want)
+			t.Errorf("common name = %q, %v; want %q", commonName, err, want)
 		}
 	}
 	check("old")
@@ -142,7 +142,7 @@ func TestServer_ReloadsCertificates(t *testing.T) {
 	check("old")
 	check("old")
 	if n := logged.Load(); n != 1 {
-		t.Errorf("%d lines are logged", n)
+		t.Errorf("%d lines were logged, want 1", n)
 	}
 	move(newKey, key)
 	check("new")

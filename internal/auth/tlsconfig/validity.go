@@ -12,17 +12,18 @@ import (
 
 // ChainValidity returns the validity of the certificate in a PEM file that expires first. It returns the zero value
 // if the file has no certificate, because the code that loads the file reports that error.
-func ChainValidity(path string) auth.Validity { return validities(path)[0] }
+func ChainValidity(path string) auth.Validity { return readValidities(path)[0] }
 
-// CAValidity is like ChainValidity for the certificate that expires last, because a CA file keeps
+// CAValidity is like ChainValidity, but returns the validity of the certificate that expires last. A CA file keeps
 // the old certificate during a rotation.
 func CAValidity(path string) auth.Validity {
-	all := validities(path)
+	all := readValidities(path)
 	return all[len(all)-1]
 }
 
-// validities returns at least one element, ordered by expiry.
-func validities(path string) (all []auth.Validity) {
+// readValidities returns the validity of each certificate in a PEM file, ordered by expiry. If there is none, it
+// returns one zero value.
+func readValidities(path string) (all []auth.Validity) {
 	text, _ := os.ReadFile(path)
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if cert, err := x509.ParseCertificate(block.Bytes); err == nil {

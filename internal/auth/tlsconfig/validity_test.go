@@ -30,6 +30,6 @@ func TestValidity_SeveralCertificates(t *testing.T) {
 		t.Errorf("chain %+v, CA %+v", chain, ca)
 	}
 	if got := ChainValidity(""); got.Until != 0 {
-		t.Errorf("without a file: %+v", got)
+		t.Errorf("ChainValidity without a file = %+v, want no expiry", got)
 	}
 }

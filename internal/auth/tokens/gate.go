@@ -26,8 +26,8 @@ const (
 	maxWaiting         = 64
 )
 
-// fileID is the ID of the token in the operator token file.
-const fileID = "operator-file"
+// operatorFileID is the ID of the token in the operator token file.
+const operatorFileID = "operator-file"
 
 // ErrRevoked is the cause with which a session is canceled when its token is no longer valid.
 var ErrRevoked = errors.New("the token was revoked, or has expired")
@@ -42,21 +42,21 @@ type Gate struct {
 	mu     sync.Mutex
 	table  auth.Table
 	loaded bool
-	// tenants is true if a tenant has a token.
-	tenants bool
+	// hasTenants is true if a tenant has a token.
+	hasTenants bool
 	// changed is closed and replaced when table changes.
-	changed  chan struct{}
-	waiting  int
-	operator [sha256.Size]byte // hash of the secret in the operator token file
-	sessions map[*session]bool
+	changed      chan struct{}
+	waiting      int
+	operatorHash [sha256.Size]byte // hash of the secret in the operator token file
+	sessions     map[*session]bool
 }
 
 // session is a long-running request, such as a stream, that must end when its token becomes invalid.
 type session struct {
 	token auth.Token
-	// operator is the hash of the operator secret at the time the session started.
-	operator [sha256.Size]byte
-	cancel   context.CancelCauseFunc
+	// operatorHash is the hash of the operator secret at the time the session started.
+	operatorHash [sha256.Size]byte
+	cancel       context.CancelCauseFunc
 }
 
 // New returns a gate that accepts the bootstrap operator token in operatorFile. Set supplies all other tokens.
@@ -67,7 +67,7 @@ func New(operatorFile string, log hclog.Logger) (*Gate, error) {
 	}
 	return &Gate{
 		path: operatorFile, log: log, now: time.Now, changed: make(chan struct{}),
-		operator: sha256.Sum256([]byte(secret)), sessions: make(map[*session]bool),
+		operatorHash: sha256.Sum256([]byte(secret)), sessions: make(map[*session]bool),
 	}, nil
 }
 
@@ -76,7 +76,7 @@ func (g *Gate) Set(records []auth.Record) {
 	g.mu.Lock()
 	g.table = auth.NewTable(records)
 	g.loaded = true
-	g.tenants = slices.ContainsFunc(records, func(r auth.Record) bool { return r.Role == auth.Tenant })
+	g.hasTenants = slices.ContainsFunc(records, func(r auth.Record) bool { return r.Role == auth.Tenant })
 	close(g.changed)
 	g.changed = make(chan struct{})
 	g.mu.Unlock()
@@ -87,7 +87,7 @@ func (g *Gate) Set(records []auth.Record) {
 func (g *Gate) AdmitsTenants() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.tenants
+	return g.hasTenants
 }
 
 // Run periodically rereads the operator token file and cancels the sessions of expired tokens, until ctx ends.
@@ -117,7 +117,7 @@ func (g *Gate) readOperator() (errText string) {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.operator = sha256.Sum256([]byte(secret))
+	g.operatorHash = sha256.Sum256([]byte(secret))
 	return ""
 }
 
@@ -135,8 +135,8 @@ func (g *Gate) cancelInvalidSessions() {
 
 // stillValid reports whether a session may continue. The caller holds mu.
 func (g *Gate) stillValid(s *session, now time.Time) bool {
-	if s.token.ID == fileID {
-		return s.operator == g.operator
+	if s.token.ID == operatorFileID {
+		return s.operatorHash == g.operatorHash
 	}
 	return g.table.StillValid(s.token, now)
 }
@@ -149,10 +149,10 @@ func (g *Gate) Authenticate(ctx context.Context, secret string) (auth.Token, err
 	}
 	hash := sha256.Sum256([]byte(secret))
 	g.mu.Lock()
-	operator := subtle.ConstantTimeCompare(hash[:], g.operator[:]) == 1
+	isOperator := subtle.ConstantTimeCompare(hash[:], g.operatorHash[:]) == 1
 	g.mu.Unlock()
-	if operator {
-		return auth.Token{ID: fileID, Role: auth.Operator}, nil
+	if isOperator {
+		return auth.Token{ID: operatorFileID, Role: auth.Operator}, nil
 	}
 	if !auth.IsSecret(secret) {
 		return auth.Token{}, auth.ErrUnknown
@@ -197,7 +197,7 @@ func (g *Gate) WatchToken(ctx context.Context, token auth.Token) (watched contex
 	ctx, end := context.WithCancelCause(ctx)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	s := &session{token: token, operator: g.operator, cancel: end}
+	s := &session{token: token, operatorHash: g.operatorHash, cancel: end}
 	if !g.stillValid(s, g.now()) { // revoked since it was authenticated
 		end(ErrRevoked)
 		return ctx, func() {}

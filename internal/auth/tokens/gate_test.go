@@ -23,7 +23,7 @@ var noon = time.Date(2026, 3, 14, 12, 0, 0, 0, time.UTC)
 // operatorSecret is the initial content of the operator token file.
 var operatorSecret = strings.Repeat("a1", 32)
 
-func write(t *testing.T, path, text string, mode os.FileMode) {
+func writeFile(t *testing.T, path, text string, mode os.FileMode) {
 	t.Helper()
 	if err := os.WriteFile(path, []byte(text), mode); err != nil {
 		t.Fatal(err)
@@ -36,7 +36,7 @@ func write(t *testing.T, path, text string, mode os.FileMode) {
 func newGate(t *testing.T) *Gate {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "operator.token")
-	write(t, path, operatorSecret+"\n", 0o600)
+	writeFile(t, path, operatorSecret+"\n", 0o600)
 	g, err := New(path, hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
@@ -61,9 +61,9 @@ func TestReadSecret_RejectsFilesThatOthersCanRead(t *testing.T) {
 		"short":                 {"secret", 0o600, "at least 32"},
 		"empty":                 {"", 0o600, "at least 32"},
 		"two words":             {operatorSecret + " " + operatorSecret, 0o600, "one word"},
-		"a whole book":          {strings.Repeat(operatorSecret, 100), 0o600, "1024 bytes"},
+		"too long":              {strings.Repeat(operatorSecret, 100), 0o600, "1024 bytes"},
 	} {
-		write(t, path, c.text, c.mode)
+		writeFile(t, path, c.text, c.mode)
 		if _, err := New(path, hclog.NewNullLogger()); err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), operatorSecret) {
 			t.Errorf("%s: %v, want %q", name, err, c.want)
 		}
@@ -73,17 +73,17 @@ func TestReadSecret_RejectsFilesThatOthersCanRead(t *testing.T) {
 func TestGate_Authenticate(t *testing.T) {
 	g := newGate(t)
 	if identity, err := g.Authenticate(t.Context(), operatorSecret); err != nil || identity.Role != auth.Operator {
-		t.Errorf("the first operator: %+v, %v", identity, err)
+		t.Errorf("Authenticate with the operator file's secret = %+v, %v; want an operator", identity, err)
 	}
 	record, secret := newTestToken(auth.Token{Role: auth.Tenant, Tenant: "acme"})
 	ended, cancel := context.WithCancel(t.Context())
 	cancel() // so that Authenticate does not wait
 	if _, err := g.Authenticate(ended, secret); !errors.Is(err, gang.ErrNotNow) {
-		t.Errorf("before the tokens are known: %v", err)
+		t.Errorf("Authenticate before the tokens are loaded = %v, want ErrNotNow", err)
 	}
 	g.Set([]auth.Record{record})
 	if identity, err := g.Authenticate(t.Context(), secret); err != nil || identity != record.Token {
-		t.Errorf("a tenant: %+v, %v", identity, err)
+		t.Errorf("Authenticate with a tenant's secret = %+v, %v; want its token", identity, err)
 	}
 	for secret, want := range map[string]error{"": auth.ErrMissing, operatorSecret[1:]: auth.ErrUnknown, operatorSecret + "0": auth.ErrUnknown, record.ID: auth.ErrUnknown} {
 		if _, err := g.Authenticate(t.Context(), secret); !errors.Is(err, want) {
@@ -109,7 +109,7 @@ func TestGate_WaitsForANewToken(t *testing.T) {
 			t.Error(err)
 		}
 	case <-time.After(testTimeout):
-		t.Error("it waits still")
+		t.Error("Authenticate still waits after the token has arrived")
 	}
 }
 
@@ -135,7 +135,7 @@ func awaitCause(t *testing.T, ctx context.Context) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	case <-time.After(testTimeout):
-		t.Fatal("it goes on")
+		t.Fatal("the session was not canceled")
 		return nil
 	}
 }
@@ -151,14 +151,14 @@ func TestGate_CancelsSessionsOfInvalidTokens(t *testing.T) {
 	revoked, _ := g.WatchToken(t.Context(), identity)
 	g.cancelInvalidSessions()
 	if revoked.Err() != nil {
-		t.Fatal("it ended while the token stands")
+		t.Fatal("the session ended while its token was valid")
 	}
 	g.Set(nil)
 	if err := awaitCause(t, revoked); !errors.Is(err, ErrRevoked) {
-		t.Errorf("after it was revoked: %v", err)
+		t.Errorf("cause after the token was revoked = %v, want ErrRevoked", err)
 	}
 	if late, _ := g.WatchToken(t.Context(), identity); !errors.Is(awaitCause(t, late), ErrRevoked) {
-		t.Error("it begins after it was revoked")
+		t.Error("a session started with a revoked token")
 	}
 
 	g.Set([]auth.Record{record})
@@ -168,10 +168,10 @@ func TestGate_CancelsSessionsOfInvalidTokens(t *testing.T) {
 	g.now = func() time.Time { return noon.Add(time.Second) }
 	g.cancelInvalidSessions()
 	if err := awaitCause(t, expired); !errors.Is(err, ErrRevoked) {
-		t.Errorf("after it has expired: %v", err)
+		t.Errorf("cause after the token expired = %v, want ErrRevoked", err)
 	}
 	if errors.Is(awaitCause(t, released), ErrRevoked) || len(g.sessions) > 0 {
-		t.Errorf("%d stays are left", len(g.sessions))
+		t.Errorf("a released session was revoked, or sessions remain (%d)", len(g.sessions))
 	}
 }
 
@@ -183,24 +183,24 @@ func TestGate_ReloadsTheOperatorTokenFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	sessionCtx, _ := g.WatchToken(t.Context(), identity)
-	write(t, g.path, "short", 0o600)
+	writeFile(t, g.path, "short", 0o600)
 	if errText := g.readOperator(); errText == "" {
-		t.Error("a short token is taken")
+		t.Error("a short token was accepted")
 	}
 	g.cancelInvalidSessions()
 	if _, err := g.Authenticate(t.Context(), operatorSecret); err != nil || sessionCtx.Err() != nil {
-		t.Errorf("a spoiled file locks the operator out: %v", err)
+		t.Errorf("an invalid file locks the operator out: %v", err)
 	}
 	next := strings.Repeat("b2", 32)
-	write(t, g.path, next, 0o600)
+	writeFile(t, g.path, next, 0o600)
 	if errText := g.readOperator(); errText != "" {
 		t.Error(errText)
 	}
 	g.cancelInvalidSessions()
 	if _, err := g.Authenticate(t.Context(), next); err != nil || !errors.Is(awaitCause(t, sessionCtx), ErrRevoked) {
-		t.Errorf("the new token: %v; what was opened with the old one: %v", err, sessionCtx.Err())
+		t.Errorf("Authenticate with the new token = %v, old session's error = %v; want success and a revoked session", err, sessionCtx.Err())
 	}
 	if _, err := g.Authenticate(t.Context(), operatorSecret); !errors.Is(err, auth.ErrUnknown) {
-		t.Errorf("the old token: %v", err)
+		t.Errorf("Authenticate with the old token = %v, want ErrUnknown", err)
 	}
 }

@@ -20,10 +20,10 @@ import (
 // Limits of one agent's lookups in Nomad.
 const (
 	maxCached = 4096
-	// maxLookups limits the concurrent lookups of previously valid tokens. Other secrets have a separate limit of the
-	// same size.
+	// maxLookups limits the concurrent lookups of previously valid tokens. New secrets, which have not been valid
+	// before, have a separate limit of the same size.
 	maxLookups = 8
-	// Other secrets are also limited in rate, because anyone can send them.
+	// Lookups of new secrets are also limited in rate, because anyone can send them.
 	newSecretsPerSecond, newSecretsBurst = 20, 100
 	lookupTimeout                        = 3 * time.Second
 	// failureTTL is how long a rejection or a failed lookup is cached.

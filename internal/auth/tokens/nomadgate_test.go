@@ -92,7 +92,7 @@ func TestNomadGate_ChangesApplyWithinTheTTL(t *testing.T) {
 					t.Errorf("got %+v, %v; want role %q, %v", token, err, c.role, c.err)
 				}
 				if nomad.lookups > 2 {
-					t.Errorf("%d lookups", nomad.lookups)
+					t.Errorf("too many lookups in Nomad: %d", nomad.lookups)
 				}
 			})
 		})
@@ -129,9 +129,9 @@ func TestNomadGate_OtherSecretsNeverReachNomad(t *testing.T) {
 		}
 	}
 	if _, err := g.gate.Authenticate(t.Context(), nomadSecret(0)); !errors.Is(err, auth.ErrUnknown) {
-		t.Errorf("the link's gate: %v", err)
+		t.Errorf("the link's gate returned %v for a Nomad token, want ErrUnknown", err)
 	}
 	if nomad.lookups > 0 {
-		t.Errorf("%d lookups", nomad.lookups)
+		t.Errorf("too many lookups in Nomad: %d", nomad.lookups)
 	}
 }
