@@ -26,7 +26,7 @@ type arrayScheduler struct {
 const activeArray, endedArray gang.ID = "draft-k3v9qd2m", "draft-00000000"
 
 func newArrayScheduler() *arrayScheduler {
-	w := &arrayScheduler{fakeScheduler: new(fakeScheduler)}
+	sched := &arrayScheduler{fakeScheduler: new(fakeScheduler)}
 	add := func(array gang.ID, states ...gang.State) {
 		for i, state := range states {
 			g := ganginfo.Status{Record: gang.Record{
@@ -36,7 +36,7 @@ func newArrayScheduler() *arrayScheduler {
 			if state == gang.Failed {
 				g.Why = "rank 0 exited with code 1"
 			}
-			w.gangs = append(w.gangs, g)
+			sched.gangs = append(sched.gangs, g)
 		}
 	}
 	add(activeArray, gang.Running, gang.Queued)
@@ -47,30 +47,30 @@ func newArrayScheduler() *arrayScheduler {
 		Dependencies: []client.DependencyStatus{{Gang: string(activeArray), Size: 2}},
 	}
 	dependant.SetWait(&ganginfo.WaitReason{Code: client.WaitDependency, Detail: "waiting for " + string(activeArray)})
-	w.gangs = append(w.gangs, dependant)
-	return w
+	sched.gangs = append(sched.gangs, dependant)
+	return sched
 }
 
-func (w *arrayScheduler) Submit(ctx context.Context, _ []gang.Spec) ([]ganginfo.Status, error) {
-	return w.Array(ctx, endedArray, "")
+func (sched *arrayScheduler) Submit(ctx context.Context, _ []gang.Spec) ([]ganginfo.Status, error) {
+	return sched.Array(ctx, endedArray, "")
 }
 
-func (w *arrayScheduler) Array(_ context.Context, id gang.ID, _ string) ([]ganginfo.Status, error) {
-	found := slices.DeleteFunc(slices.Clone(w.gangs), func(g ganginfo.Status) bool { return g.Array == nil || g.Array.ID != id })
+func (sched *arrayScheduler) Array(_ context.Context, id gang.ID, _ string) ([]ganginfo.Status, error) {
+	found := slices.DeleteFunc(slices.Clone(sched.gangs), func(g ganginfo.Status) bool { return g.Array == nil || g.Array.ID != id })
 	if len(found) == 0 {
 		return nil, gang.ErrNotFound
 	}
 	return found, nil
 }
 
-func (w *arrayScheduler) ChangeArray(_ context.Context, id gang.ID, action gang.ArrayAction, _ gang.Actor) error {
-	w.changes = append(w.changes, string(action)+" "+string(id))
+func (sched *arrayScheduler) ChangeArray(_ context.Context, id gang.ID, action gang.ArrayAction, _ gang.Actor) error {
+	sched.changes = append(sched.changes, string(action)+" "+string(id))
 	return nil
 }
 
 func TestArrayCommands(t *testing.T) {
-	w := newArrayScheduler()
-	agent, err := api.New(api.Options{Scheduler: w, Arrays: w, Logs: failedLogs{}, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger()})
+	sched := newArrayScheduler()
+	agent, err := api.New(api.Options{Scheduler: sched, Arrays: sched, Logs: failedLogs{}, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,7 +86,7 @@ func TestArrayCommands(t *testing.T) {
 		all.WriteString(transcript(s, code, out, errOut))
 	}
 	commandtest.CompareGolden(t, "arrays", all.String())
-	if want := []string{"hold draft-k3v9qd2m", "release draft-k3v9qd2m", "cancel draft-k3v9qd2m"}; !slices.Equal(w.changes, want) {
-		t.Errorf("changes: %v", w.changes)
+	if want := []string{"hold draft-k3v9qd2m", "release draft-k3v9qd2m", "cancel draft-k3v9qd2m"}; !slices.Equal(sched.changes, want) {
+		t.Errorf("the array received the changes %v, want hold, release and cancel", sched.changes)
 	}
 }

@@ -38,7 +38,7 @@ func TestCheckReport_ListsUntestedNodes(t *testing.T) {
 	}{
 		"no template":   {&checkAgent{refusal: noTemplate}, "gpu-1", "Nomad has no job"},
 		"no ready node": {&checkAgent{}, "gpu-6", "it is draining"},
-		"no PyTorch":    {&checkAgent{crash: "rank 0: check_torch: cannot import torch"}, "gpu-1", "cannot import torch"},
+		"no PyTorch":    {&checkAgent{crashReason: "rank 0: check_torch: cannot import torch"}, "gpu-1", "cannot import torch"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			report, text := failedCheckReport(t, c.agent, "-node", c.node)
@@ -63,13 +63,13 @@ func TestCheckReport_HasNoSecrets(t *testing.T) {
 		token, nomadToken, hubToken, password, signature)
 
 	for name, agent := range map[string]*checkAgent{
-		"in a finding": {crash: message},
+		"in a finding": {crashReason: message},
 		"in an error":  {refusal: &client.ErrorDetail{Code: client.CodeRefused, Message: message}},
 	} {
 		_, text := failedCheckReport(t, agent, "-node", "gpu-1")
 		for _, secret := range []string{token[len(token)-16:], nomadToken, hubToken, password, signature} {
 			if strings.Contains(text, secret) {
-				t.Errorf("%s: the report has %s:\n%s", name, secret, text)
+				t.Errorf("%s: the report contains the secret %s:\n%s", name, secret, text)
 			}
 		}
 		for _, kept := range []string{"rejected", "HF_TOKEN", "s3.test/bucket", "partNumber=1"} {

@@ -24,10 +24,10 @@ import (
 // from other nodes.
 type checkAgent struct {
 	refusal *client.ErrorDetail
-	// queued is called when a gang is polled. If it is set, no gang starts.
-	queued func()
-	// crash, if set, is why every gang fails.
-	crash string
+	// onPoll is called when a gang is polled. If it is set, no gang starts.
+	onPoll func()
+	// crashReason, if set, is why every gang fails.
+	crashReason string
 
 	mu      sync.Mutex
 	gangs   map[string]*client.Gang
@@ -67,11 +67,11 @@ func (a *checkAgent) accept(req client.GangRequest) client.Gang {
 	a.results[g.ID] = result
 	g.Artifact = &client.Artifact{SHA256: fmt.Sprintf("%x", sha256.Sum256([]byte(result))), Bytes: int64(len(result))}
 	switch {
-	case a.queued != nil:
+	case a.onPoll != nil:
 		g.State = client.Queued
-	case a.crash != "":
+	case a.crashReason != "":
 		g.State = client.Failed
-		g.Why = a.crash
+		g.Why = a.crashReason
 	case req.Name == "check-pair" && slices.Contains(req.Nodes, "gpu-4"):
 		g.State = client.Failed
 		g.Why = "rank 1: check_connect: cannot connect to 10.0.0.4:40001 within 30 s: timed out"
@@ -100,7 +100,7 @@ func (a *checkAgent) start(t *testing.T) string {
 		}
 		return client.Gangs{Gangs: []client.Gang{a.accept(reqs[0])}}
 	})
-	handle("GET /v1/gangs/{id}", func(_ http.ResponseWriter, r *http.Request) any { a.queued(); return a.gangs[r.PathValue("id")] })
+	handle("GET /v1/gangs/{id}", func(_ http.ResponseWriter, r *http.Request) any { a.onPoll(); return a.gangs[r.PathValue("id")] })
 	handle("GET /v1/gangs/{id}/artifact", func(_ http.ResponseWriter, r *http.Request) any {
 		return json.RawMessage(a.results[r.PathValue("id")])
 	})
@@ -145,7 +145,7 @@ func TestCheck_ReportEqualsJSONOutput(t *testing.T) {
 
 func TestCheck_InterruptCancelsGangs(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
-	agent := &checkAgent{queued: interrupt}
+	agent := &checkAgent{onPoll: interrupt}
 	if code, _, errOut := runCLI(ctx, session{args: []string{"check", "-report="}, address: agent.start(t)}); code != exit.Interrupted {
 		t.Errorf("exit %d: %s", code, errOut)
 	}
@@ -153,7 +153,7 @@ func TestCheck_InterruptCancelsGangs(t *testing.T) {
 	defer agent.mu.Unlock()
 	for _, g := range agent.gangs {
 		if g.State != client.Cancelled {
-			t.Errorf("%s is %s", g.ID, g.State)
+			t.Errorf("after the interrupt, gang %s is %s, want cancelled", g.ID, g.State)
 		}
 	}
 }

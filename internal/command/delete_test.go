@@ -10,11 +10,11 @@ import (
 )
 
 // Delete changes nothing, so that each command of a session sees all gangs.
-func (w *archiveScheduler) Delete(ctx context.Context, id gang.ID, _ string) error {
-	if slices.ContainsFunc(w.gangs, func(g ganginfo.Status) bool { return g.ID == id }) {
+func (sched *archiveScheduler) Delete(ctx context.Context, id gang.ID, _ string) error {
+	if slices.ContainsFunc(sched.gangs, func(g ganginfo.Status) bool { return g.ID == id }) {
 		return gang.ErrInUse
 	}
-	_, err := w.archived.Gang(ctx, id)
+	_, err := sched.archived.Gang(ctx, id)
 	return err
 }
 

@@ -72,15 +72,15 @@ func (g *savingGang) must(err error) {
 	}
 }
 
-func (g *savingGang) file(name, text string, seen int64) checkpoint.File {
-	pool, err := checkpoint.OpenPool(g.t.Context(), g.store, g.next().Point())
+func (g *savingGang) putFile(name, text string, seen int64) checkpoint.File {
+	pool, err := checkpoint.OpenPool(g.t.Context(), g.store, g.nextManifest().Point())
 	g.must(err)
 	content, err := pool.Put(g.t.Context(), strings.NewReader(text))
 	g.must(err)
 	return checkpoint.File{Path: name, Content: content, Mode: 0o644, Seen: seen}
 }
 
-func (g *savingGang) next() checkpoint.Manifest {
+func (g *savingGang) nextManifest() checkpoint.Manifest {
 	m := checkpoint.Manifest{Gang: g.ID, Saved: gang.Saved{Attempt: 1, Step: 1, At: commandtest.MillisAfter(0)}}
 	if s := g.Newest(); s != nil {
 		m.Step += s.Step
@@ -88,7 +88,7 @@ func (g *savingGang) next() checkpoint.Manifest {
 	return m
 }
 
-// commit deletes all earlier checkpoints.
+// commit makes m the gang's checkpoint, and deletes all earlier ones.
 func (g *savingGang) commit(m checkpoint.Manifest) {
 	g.must(checkpoint.Commit(g.t.Context(), g.store, m))
 	g.must(checkpoint.Prune(g.t.Context(), g.store, m.Point()))
@@ -96,7 +96,7 @@ func (g *savingGang) commit(m checkpoint.Manifest) {
 }
 
 func (g *savingGang) save(trees ...checkpoint.Tree) {
-	m := g.next()
+	m := g.nextManifest()
 	for rank, tree := range trees {
 		shard, err := checkpoint.PutTree(g.t.Context(), g.store, m.Point(), rank, tree)
 		g.must(err)
@@ -105,9 +105,10 @@ func (g *savingGang) save(trees ...checkpoint.Tree) {
 	g.commit(m)
 }
 
-// saveShards saves one file for each rank, as release 6e0c557 did, or without a name as a runner does.
+// saveShards saves one file for each rank. With a name, it uses the format of release 6e0c557. With an empty name, it
+// saves as a runner does.
 func (g *savingGang) saveShards(name string, texts ...string) {
-	m := g.next()
+	m := g.nextManifest()
 	for rank, text := range texts {
 		shard, err := checkpoint.Put(g.t.Context(), g.store, m.Point(), rank, strings.NewReader(text))
 		g.must(err)
@@ -118,8 +119,8 @@ func (g *savingGang) saveShards(name string, texts ...string) {
 }
 
 func (g *savingGang) saveStep() {
-	step := g.next().Step
-	g.save(treeOf(g.file("model", fmt.Sprint("model ", step), 1)), treeOf(g.file("optimizer", fmt.Sprint("optimizer ", step), 1)))
+	step := g.nextManifest().Step
+	g.save(treeOf(g.putFile("model", fmt.Sprint("model ", step), 1)), treeOf(g.putFile("optimizer", fmt.Sprint("optimizer ", step), 1)))
 }
 
 func treeOf(files ...checkpoint.File) checkpoint.Tree { return checkpoint.Tree{Files: files} }
@@ -129,7 +130,7 @@ func (g *savingGang) download() (code int, errOut string) {
 	return code, errOut
 }
 
-// wantFiles downloads, and compares the contents of all files and the targets of all links.
+// wantFiles downloads the checkpoint, and compares the contents of all files and the targets of all links with want.
 func (g *savingGang) wantFiles(want map[string]string) (errOut string) {
 	g.t.Helper()
 	code, errOut := g.download()
@@ -169,8 +170,8 @@ func (g *savingGang) stat(name string) fs.FileInfo {
 func TestDownloadCheckpoint_Layouts(t *testing.T) {
 	for name, test := range map[string]func(*savingGang){
 		"merged": func(g *savingGang) {
-			first := treeOf(g.file("last", "new", 2), g.file("old/0", "a", 1), g.file("best", "file", 2))
-			second := treeOf(g.file("last", "stale", 1), g.file("new/1", "b", 2), g.file("best/x", "c", 1))
+			first := treeOf(g.putFile("last", "new", 2), g.putFile("old/0", "a", 1), g.putFile("best", "file", 2))
+			second := treeOf(g.putFile("last", "stale", 1), g.putFile("new/1", "b", 2), g.putFile("best/x", "c", 1))
 			first.Merged = true
 			second.Merged = true
 			second.Removed = checkpoint.Removals{"old": 1}
@@ -179,25 +180,25 @@ func TestDownloadCheckpoint_Layouts(t *testing.T) {
 		},
 		"distinct names": func(g *savingGang) {
 			dir := checkpoint.File{Path: "s", Mode: fs.ModeDir | 0o755}
-			g.save(treeOf(dir, g.file("s/0", "a", 1)), treeOf(dir, g.file("s/1", "", 1)), treeOf())
+			g.save(treeOf(dir, g.putFile("s/0", "a", 1)), treeOf(dir, g.putFile("s/1", "", 1)), treeOf())
 			g.wantFiles(map[string]string{"s/0": "a", "s/1": ""})
 		},
 		"same name": func(g *savingGang) {
-			g.save(treeOf(g.file("state", "a", 1), g.file("model", "m", 1)), treeOf(g.file("state", "b", 1)))
+			g.save(treeOf(g.putFile("state", "a", 1), g.putFile("model", "m", 1)), treeOf(g.putFile("state", "b", 1)))
 			g.wantFiles(map[string]string{"rank-0/state": "a", "rank-0/model": "m", "rank-1/state": "b"})
 		},
 		"file and directory of one name": func(g *savingGang) {
-			g.save(treeOf(g.file("s", "a", 1)), treeOf(g.file("s/x", "b", 1)))
+			g.save(treeOf(g.putFile("s", "a", 1)), treeOf(g.putFile("s/x", "b", 1)))
 			g.wantFiles(map[string]string{"rank-0/s": "a", "rank-1/s/x": "b"})
 		},
-		"single files of 6e0c557": func(g *savingGang) {
+		"one file per rank, from release 6e0c557": func(g *savingGang) {
 			g.saveShards("state.pt", "a", "b")
 			g.wantFiles(map[string]string{"rank-0/state.pt": "a", "rank-1/state.pt": "b"})
 		},
-		"links file of 2957c51d": func(g *savingGang) {
+		"links file from release 2957c51d": func(g *savingGang) {
 			g.saveShards(".gangd-links.json", `{"sub/latest": "../step-1/", "data": "/data"}`)
 			if warning := g.wantFiles(map[string]string{"sub/latest": "-> ../step-1"}); !strings.Contains(warning, `"/data"`) {
-				g.t.Errorf("no warning of the omitted link: %q", warning)
+				g.t.Errorf("no warning mentions the omitted link: %q", warning)
 			}
 		},
 	} {

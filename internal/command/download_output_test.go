@@ -25,7 +25,7 @@ import (
 	"github.com/gangd/gangd/internal/store/pieces"
 )
 
-// joinedPieces serves archives as the agent does.
+// joinedPieces serves an archive that is stored in pieces as one file, as the agent does.
 type joinedPieces struct{ store *blob.Store }
 
 func (j joinedPieces) Open(ctx context.Context, key string) (io.ReadSeekCloser, error) {
@@ -87,13 +87,13 @@ func TestDownload_PartialOutput(t *testing.T) {
 		code           int
 		want           sizes
 	}{
-		"is no success":           {retried, "-partial=false", "output is partial", exit.Refused, merged},
-		"all attempts":            {retried, "-partial", "attempts 1-2 of 4", exit.OK, merged},
-		"one attempt":             {retried, "-attempt=1", "attempt 1 of 4", exit.OK, sizes{"model": 7, "log": 3}},
-		"attempt without files":   {retried, "-attempt=4", "no output", exit.Refused, nil},
-		"older driver":            {func(g *savingGang) { g.OutputWarning = "older driver" }, "-partial", "older driver", exit.Refused, nil},
-		"no checkpoint":           {func(g *savingGang) { g.Saved = nil }, "-partial", "no output\n", exit.Refused, nil},
-		"member lost unannounced": {retried, "-attempt=1", "member 1 wrote no files, or lost them", exit.OK, sizes{"model": 7, "log": 3}},
+		"refused without -partial":     {retried, "-partial=false", "output is partial", exit.Refused, merged},
+		"all attempts":                 {retried, "-partial", "attempts 1-2 of 4", exit.OK, merged},
+		"one attempt":                  {retried, "-attempt=1", "attempt 1 of 4", exit.OK, sizes{"model": 7, "log": 3}},
+		"attempt without files":        {retried, "-attempt=4", "no output", exit.Refused, nil},
+		"older driver":                 {func(g *savingGang) { g.OutputWarning = "older driver" }, "-partial", "older driver", exit.Refused, nil},
+		"no checkpoint":                {func(g *savingGang) { g.Saved = nil }, "-partial", "no output\n", exit.Refused, nil},
+		"member lost without a record": {retried, "-attempt=1", "member 1 wrote no files, or lost them", exit.OK, sizes{"model": 7, "log": 3}},
 		"links of both members": {func(g *savingGang) {
 			g.uploadOutput(1, 0, sizes{"model": 7, "best": -1})
 			g.uploadOutput(1, 1, sizes{"model": 9, "best": -1})
@@ -124,7 +124,8 @@ func TestDownload_PartialOutput(t *testing.T) {
 	}
 }
 
-// fetchers are the ways to get the output of a success. Each returns its exit code, and the directory with the files.
+// fetchers lists the ways to get the output of a gang that has succeeded. Each returns its exit code, and the
+// directory with the files.
 var fetchers = map[string]func(*savingGang, *terminal.Terminal, *client.Client) (int, string){
 	"download": func(g *savingGang, t *terminal.Terminal, _ *client.Client) (int, string) {
 		return execute(g.t.Context(), t, []string{"download", string(g.ID), g.target}), g.target
@@ -161,7 +162,7 @@ func exitCodeOf(g *savingGang, t *terminal.Terminal, err error) int {
 	return exit.OK
 }
 
-func TestFetch_MergesTheAttemptsOfASuccess(t *testing.T) {
+func TestFetch_MergesTheAttemptsOfASucceededGang(t *testing.T) {
 	for name, c := range map[string]struct {
 		first, second, want sizes
 		code                int

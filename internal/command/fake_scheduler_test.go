@@ -36,18 +36,19 @@ type fakeScheduler struct {
 	// lifecycles holds the states that a submitted gang goes through, by its name.
 	lifecycles map[string][]ganginfo.Status
 	submitErr  error
-	// busy is how many submissions fail with the retryable error busyErr. broken is how many streams end before their
-	// gang does, and leaderless is how many are refused afterwards because there is no leader.
-	busy, broken, leaderless atomic.Int32
-	busyErr                  error
+	// busySubmits is how many submissions fail with the retryable error busyErr. brokenStreams is how many streams
+	// end before their gang does. leaderlessStreams is how many streams are refused afterwards because there is no
+	// leader.
+	busySubmits, brokenStreams, leaderlessStreams atomic.Int32
+	busyErr                                       error
 }
 
-func (w *fakeScheduler) Submit(_ context.Context, specs []gang.Spec) ([]ganginfo.Status, error) {
-	if w.submitErr != nil {
-		return nil, w.submitErr
+func (sched *fakeScheduler) Submit(_ context.Context, specs []gang.Spec) ([]ganginfo.Status, error) {
+	if sched.submitErr != nil {
+		return nil, sched.submitErr
 	}
-	if w.busy.Add(-1) >= 0 {
-		return nil, w.busyErr
+	if sched.busySubmits.Add(-1) >= 0 {
+		return nil, sched.busyErr
 	}
 	var accepted []ganginfo.Status
 	for _, s := range specs {
@@ -59,30 +60,30 @@ func (w *fakeScheduler) Submit(_ context.Context, specs []gang.Spec) ([]ganginfo
 	return accepted, nil
 }
 
-func (w *fakeScheduler) find(id gang.ID) (*ganginfo.Status, error) {
-	for i := range w.gangs {
-		if w.gangs[i].ID == id {
-			return &w.gangs[i], nil
+func (sched *fakeScheduler) find(id gang.ID) (*ganginfo.Status, error) {
+	for i := range sched.gangs {
+		if sched.gangs[i].ID == id {
+			return &sched.gangs[i], nil
 		}
 	}
 	return nil, fmt.Errorf("%w: %s", gang.ErrNotFound, id)
 }
 
-func (w *fakeScheduler) Gang(_ context.Context, id gang.ID) (ganginfo.Status, error) {
-	for name, life := range w.lifecycles {
+func (sched *fakeScheduler) Gang(_ context.Context, id gang.ID) (ganginfo.Status, error) {
+	for name, states := range sched.lifecycles {
 		if gang.NewID(name, [5]byte{}) == id {
-			return life[len(life)-1], nil
+			return states[len(states)-1], nil
 		}
 	}
-	g, err := w.find(id)
+	g, err := sched.find(id)
 	if err != nil {
 		return ganginfo.Status{}, err
 	}
 	return *g, nil
 }
 
-func (w *fakeScheduler) Cancel(_ context.Context, id gang.ID) (ganginfo.Status, error) {
-	g, err := w.find(id)
+func (sched *fakeScheduler) Cancel(_ context.Context, id gang.ID) (ganginfo.Status, error) {
+	g, err := sched.find(id)
 	if err != nil {
 		return ganginfo.Status{}, err
 	}
@@ -92,10 +93,10 @@ func (w *fakeScheduler) Cancel(_ context.Context, id gang.ID) (ganginfo.Status, 
 	return next, nil
 }
 
-func (w *fakeScheduler) Update(context.Context, gang.ID, gang.Update) error { return nil }
+func (sched *fakeScheduler) Update(context.Context, gang.ID, gang.Update) error { return nil }
 
-func (w *fakeScheduler) Hold(_ context.Context, id gang.ID, held bool, _ gang.Actor) (ganginfo.Status, error) {
-	g, err := w.find(id)
+func (sched *fakeScheduler) Hold(_ context.Context, id gang.ID, held bool, _ gang.Actor) (ganginfo.Status, error) {
+	g, err := sched.find(id)
 	if err != nil {
 		return ganginfo.Status{}, err
 	}
@@ -107,12 +108,12 @@ func (w *fakeScheduler) Hold(_ context.Context, id gang.ID, held bool, _ gang.Ac
 	return next, nil
 }
 
-func (w *fakeScheduler) Reorder(_ context.Context, id, before gang.ID, last bool) (ganginfo.Status, error) {
-	g, err := w.find(id)
+func (sched *fakeScheduler) Reorder(_ context.Context, id, before gang.ID, last bool) (ganginfo.Status, error) {
+	g, err := sched.find(id)
 	if err != nil {
 		return ganginfo.Status{}, err
 	}
-	if _, err := w.find(before); before != "" && err != nil {
+	if _, err := sched.find(before); before != "" && err != nil {
 		return ganginfo.Status{}, err
 	}
 	next := *g
@@ -122,94 +123,96 @@ func (w *fakeScheduler) Reorder(_ context.Context, id, before gang.ID, last bool
 	return next, nil
 }
 
-func (w *fakeScheduler) Explain(_ context.Context, id gang.ID) (ganginfo.Explanation, error) {
-	g, err := w.find(id)
+func (sched *fakeScheduler) Explain(_ context.Context, id gang.ID) (ganginfo.Explanation, error) {
+	g, err := sched.find(id)
 	if err != nil {
 		return ganginfo.Explanation{}, err
 	}
-	o := ganginfo.Explanation{Status: *g}
+	explanation := ganginfo.Explanation{Status: *g}
 	switch {
 	case g.State == gang.Queued:
-		o.Waiting = 12
-		o.Starts = gang.Millis(commandtest.Now.Add(95 * time.Second))
-		o.Ahead = []client.Ahead{{ID: "peak-00000001", Tier: "interactive", Tenant: "acme", GPUs: 64, Code: client.WaitCapacity}}
+		explanation.Waiting = 12
+		explanation.Starts = gang.Millis(commandtest.Now.Add(95 * time.Second))
+		explanation.Ahead = []client.Ahead{{ID: "peak-00000001", Tier: "interactive", Tenant: "acme", GPUs: 64, Code: client.WaitCapacity}}
 	case g.State.Placed():
-		o.Ends = gang.Millis(commandtest.Now.Add(6 * time.Minute))
-		o.Protected = gang.Millis(commandtest.Now.Add(20 * time.Second))
+		explanation.Ends = gang.Millis(commandtest.Now.Add(6 * time.Minute))
+		explanation.Protected = gang.Millis(commandtest.Now.Add(20 * time.Second))
 	}
-	return o, nil
+	return explanation, nil
 }
 
-func (w *fakeScheduler) Shares(context.Context) (client.Shares, error) { return w.shares, nil }
+func (sched *fakeScheduler) Shares(context.Context) (client.Shares, error) { return sched.shares, nil }
 
-func (w *fakeScheduler) Windows(context.Context) ([]ganginfo.WindowStatus, error) {
-	return w.windows, nil
+func (sched *fakeScheduler) Windows(context.Context) ([]ganginfo.WindowStatus, error) {
+	return sched.windows, nil
 }
 
-func (w *fakeScheduler) PlanWindow(_ context.Context, of gang.Window) error {
-	if err := of.Validate(); err != nil {
+func (sched *fakeScheduler) PlanWindow(_ context.Context, window gang.Window) error {
+	if err := window.Validate(); err != nil {
 		return err
 	}
-	w.windows = append(w.windows, ganginfo.WindowStatus{Window: of, NodeNames: of.Nodes})
+	sched.windows = append(sched.windows, ganginfo.WindowStatus{Window: window, NodeNames: window.Nodes})
 	return nil
 }
 
-func (w *fakeScheduler) CancelWindow(_ context.Context, name string) error {
-	if len(w.windows) == 0 {
+func (sched *fakeScheduler) CancelWindow(_ context.Context, name string) error {
+	if len(sched.windows) == 0 {
 		return fmt.Errorf("call maintenance window %q off: %w", name, gang.ErrNoWindow)
 	}
-	w.windows = nil
+	sched.windows = nil
 	return nil
 }
 
-func (w *fakeScheduler) Pools(context.Context) (client.Pools, error) { return w.pools, nil }
+func (sched *fakeScheduler) Pools(context.Context) (client.Pools, error) { return sched.pools, nil }
 
-func (w *fakeScheduler) Quarantines(context.Context) ([]ganginfo.QuarantineStatus, error) {
-	return w.quarantined, nil
+func (sched *fakeScheduler) Quarantines(context.Context) ([]ganginfo.QuarantineStatus, error) {
+	return sched.quarantined, nil
 }
 
-func (w *fakeScheduler) Overview(context.Context) (ganginfo.Overview, error) {
+func (sched *fakeScheduler) Overview(context.Context) (ganginfo.Overview, error) {
 	return ganginfo.Overview{}, nil
 }
 
-func (w *fakeScheduler) Conditions(context.Context) ([]ganginfo.Condition, error) { return nil, nil }
-
-func (w *fakeScheduler) StartQuarantine(_ context.Context, uuid, why string) error {
-	w.quarantined = append(w.quarantined, ganginfo.QuarantineStatus{Quarantine: gang.Quarantine{UUID: uuid, Why: why, Manual: true}})
-	return nil
-}
-
-func (w *fakeScheduler) EndQuarantine(_ context.Context, gpu string) error {
-	left := slices.DeleteFunc(slices.Clone(w.quarantined), func(q ganginfo.QuarantineStatus) bool { return strings.HasPrefix(q.UUID, gpu) })
-	if len(left) == len(w.quarantined) {
-		return fmt.Errorf("end the quarantine of GPU %q: %w", gpu, gang.ErrNoQuarantine)
-	}
-	w.quarantined = left
-	return nil
-}
-
-func (w *fakeScheduler) Owners(context.Context, map[gang.ID]bool) (map[gang.ID]string, error) {
+func (sched *fakeScheduler) Conditions(context.Context) ([]ganginfo.Condition, error) {
 	return nil, nil
 }
 
-func (w *fakeScheduler) Tokens(context.Context) ([]auth.Token, error) { return w.tokens, nil }
+func (sched *fakeScheduler) StartQuarantine(_ context.Context, uuid, why string) error {
+	sched.quarantined = append(sched.quarantined, ganginfo.QuarantineStatus{Quarantine: gang.Quarantine{UUID: uuid, Why: why, Manual: true}})
+	return nil
+}
 
-func (w *fakeScheduler) CreateToken(_ context.Context, t auth.Token) (auth.Token, string, error) {
+func (sched *fakeScheduler) EndQuarantine(_ context.Context, gpu string) error {
+	remaining := slices.DeleteFunc(slices.Clone(sched.quarantined), func(q ganginfo.QuarantineStatus) bool { return strings.HasPrefix(q.UUID, gpu) })
+	if len(remaining) == len(sched.quarantined) {
+		return fmt.Errorf("end the quarantine of GPU %q: %w", gpu, gang.ErrNoQuarantine)
+	}
+	sched.quarantined = remaining
+	return nil
+}
+
+func (sched *fakeScheduler) Owners(context.Context, map[gang.ID]bool) (map[gang.ID]string, error) {
+	return nil, nil
+}
+
+func (sched *fakeScheduler) Tokens(context.Context) ([]auth.Token, error) { return sched.tokens, nil }
+
+func (sched *fakeScheduler) CreateToken(_ context.Context, t auth.Token) (auth.Token, string, error) {
 	record, secret := auth.New(t, [auth.RandomBytes]byte{7})
 	return record.Token, secret, nil
 }
 
-func (w *fakeScheduler) RevokeToken(_ context.Context, id string) error {
-	left := slices.DeleteFunc(slices.Clone(w.tokens), func(t auth.Token) bool { return t.ID == id })
-	if len(left) == len(w.tokens) {
+func (sched *fakeScheduler) RevokeToken(_ context.Context, id string) error {
+	remaining := slices.DeleteFunc(slices.Clone(sched.tokens), func(t auth.Token) bool { return t.ID == id })
+	if len(remaining) == len(sched.tokens) {
 		return fmt.Errorf("revoke token %q: %w", id, auth.ErrNoToken)
 	}
-	w.tokens = left
+	sched.tokens = remaining
 	return nil
 }
 
-func (w *fakeScheduler) Gangs(_ context.Context, want ganginfo.Selection) (list []ganginfo.Status, total int, err error) {
-	for _, g := range w.gangs {
+func (sched *fakeScheduler) Gangs(_ context.Context, want ganginfo.Selection) (list []ganginfo.Status, total int, err error) {
+	for _, g := range sched.gangs {
 		if !want.Matches(&g.Record) {
 			continue
 		}
@@ -221,31 +224,31 @@ func (w *fakeScheduler) Gangs(_ context.Context, want ganginfo.Selection) (list 
 	return list, total, nil
 }
 
-func (w *fakeScheduler) Nodes(_ context.Context, only ...string) ([]client.NodeStatus, error) {
-	return slices.DeleteFunc(slices.Clone(w.nodes), func(n client.NodeStatus) bool {
+func (sched *fakeScheduler) Nodes(_ context.Context, only ...string) ([]client.NodeStatus, error) {
+	return slices.DeleteFunc(slices.Clone(sched.nodes), func(n client.NodeStatus) bool {
 		return len(only) > 0 && !slices.Contains(only, n.ID) && !slices.Contains(only, n.Name)
 	}), nil
 }
 
-func (w *fakeScheduler) Ready() error { return nil }
+func (sched *fakeScheduler) Ready() error { return nil }
 
 func (*fakeScheduler) Waiting() error { return nil }
 
-func (w *fakeScheduler) Leader() (string, bool) { return "", true }
+func (sched *fakeScheduler) Leader() (string, bool) { return "", true }
 
-func (w *fakeScheduler) Watch(ctx context.Context, id gang.ID) (<-chan ganginfo.Status, error) {
-	if w.broken.Load() == 0 && w.leaderless.Add(-1) >= 0 {
+func (sched *fakeScheduler) Watch(ctx context.Context, id gang.ID) (<-chan ganginfo.Status, error) {
+	if sched.brokenStreams.Load() == 0 && sched.leaderlessStreams.Add(-1) >= 0 {
 		return nil, gang.ErrNotLeading
 	}
 	changes := make(chan ganginfo.Status)
 	go func() {
 		defer close(changes)
-		for name, life := range w.lifecycles {
+		for name, states := range sched.lifecycles {
 			if gang.NewID(name, [5]byte{}) != id {
 				continue
 			}
-			for _, g := range life {
-				if g.State.Terminal() && w.broken.Add(-1) >= 0 {
+			for _, g := range states {
+				if g.State.Terminal() && sched.brokenStreams.Add(-1) >= 0 {
 					return
 				}
 				select {
@@ -254,7 +257,7 @@ func (w *fakeScheduler) Watch(ctx context.Context, id gang.ID) (<-chan ganginfo.
 					return
 				}
 			}
-			if !life[len(life)-1].State.Terminal() {
+			if !states[len(states)-1].State.Terminal() {
 				<-ctx.Done()
 			}
 		}
@@ -264,8 +267,8 @@ func (w *fakeScheduler) Watch(ctx context.Context, id gang.ID) (<-chan ganginfo.
 
 type fakeBlobs map[string]string
 
-func (o fakeBlobs) Open(_ context.Context, key string) (io.ReadSeekCloser, error) {
-	text, ok := o[key]
+func (b fakeBlobs) Open(_ context.Context, key string) (io.ReadSeekCloser, error) {
+	text, ok := b[key]
 	if !ok {
 		return nil, fs.ErrNotExist
 	}
@@ -276,11 +279,11 @@ func (o fakeBlobs) Open(_ context.Context, key string) (io.ReadSeekCloser, error
 }
 
 // startAgent serves the API for a fakeScheduler on loopback, and returns its address.
-func startAgent(t *testing.T, w *fakeScheduler) string {
+func startAgent(t *testing.T, sched *fakeScheduler) string {
 	t.Helper()
 	s, err := api.New(api.Options{
-		Scheduler: w, Blobs: fakeBlobs{"sea/video.mp4": "moov!", "sea/video.gif": "moov!"}, Registry: prometheus.NewRegistry(),
-		Log: hclog.NewNullLogger(), Levels: []string{"spine", "leaf"}, Doctor: w.diagnose, Logs: failedLogs{},
+		Scheduler: sched, Blobs: fakeBlobs{"sea/video.mp4": "moov!", "sea/video.gif": "moov!"}, Registry: prometheus.NewRegistry(),
+		Log: hclog.NewNullLogger(), Levels: []string{"spine", "leaf"}, Doctor: sched.diagnose, Logs: failedLogs{},
 		Runs: testReports{}, Reports: testReports{}, Archive: testReports{},
 	})
 	if err != nil {
@@ -292,8 +295,8 @@ func startAgent(t *testing.T, w *fakeScheduler) string {
 }
 
 // diagnose returns the findings. With fix, it repairs those that concern a job.
-func (w *fakeScheduler) diagnose(_ context.Context, fix bool) (client.Report, error) {
-	out := client.Report{By: "gangd-0", Findings: slices.Clone(w.findings)}
+func (sched *fakeScheduler) diagnose(_ context.Context, fix bool) (client.Report, error) {
+	out := client.Report{By: "gangd-0", Findings: slices.Clone(sched.findings)}
 	for i := range out.Findings {
 		if f := &out.Findings[i]; fix && f.Job != "" {
 			f.Repaired = "it is purged"
@@ -425,6 +428,6 @@ func testGangs() []ganginfo.Status {
 	return []ganginfo.Status{stopping, runningGang(), waiting, done, failed}
 }
 
-func (w *fakeScheduler) ForceRelease(ctx context.Context, id gang.ID, by gang.Actor) (ganginfo.Status, error) {
-	return w.Hold(ctx, id, false, by)
+func (sched *fakeScheduler) ForceRelease(ctx context.Context, id gang.ID, by gang.Actor) (ganginfo.Status, error) {
+	return sched.Hold(ctx, id, false, by)
 }

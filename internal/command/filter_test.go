@@ -34,19 +34,19 @@ func TestFilters(t *testing.T) {
 		"wait hill", "wait hill dune", "wait -name moon", "wait -name moon -state active", "wait -timeout 10ms sea")
 }
 
-func TestWaitSurvivesAFailover(t *testing.T) {
+func TestWait_SurvivesAFailover(t *testing.T) {
 	t.Parallel()
-	w := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Failed)}}
-	w.gangs = w.lifecycles["sea"][:1]
-	w.broken.Store(1)
-	w.leaderless.Store(1)
-	code, out, errOut := runCLI(t.Context(), session{args: []string{"wait", "-all"}, address: startAgent(t, w)})
+	sched := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Failed)}}
+	sched.gangs = sched.lifecycles["sea"][:1]
+	sched.brokenStreams.Store(1)
+	sched.leaderlessStreams.Store(1)
+	code, out, errOut := runCLI(t.Context(), session{args: []string{"wait", "-all"}, address: startAgent(t, sched)})
 	if code != exit.Refused || out != "sea-00000000 failed: rank 3 said: out of memory\n" {
-		t.Errorf("%d: %s%s", code, out, errOut)
+		t.Errorf("exit %d: %s%s", code, out, errOut)
 	}
 }
 
-func TestForbiddenCancelSuggestsNoRetry(t *testing.T) {
+func TestCancel_SuggestsNoRetryIfForbidden(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		if r.Method == http.MethodGet {
@@ -59,6 +59,6 @@ func TestForbiddenCancelSuggestsNoRetry(t *testing.T) {
 	defer server.Close()
 	code, _, errOut := runCLI(t.Context(), session{args: []string{"cancel", "-all"}, address: server.URL})
 	if code != exit.Refused || errOut != "Error: permission denied\n" {
-		t.Errorf("%d: %s", code, errOut)
+		t.Errorf("exit %d: %s", code, errOut)
 	}
 }

@@ -34,7 +34,7 @@ func TestFingerprint(t *testing.T) {
 	}
 	for _, want := range []string{"dark.png: ", "notes.txt: invalid image", "gone.png: no such file"} {
 		if !strings.Contains(errOut, want) {
-			t.Errorf("%s\ndoes not say %q", errOut, want)
+			t.Errorf("standard error is:\n%s\nwant it to contain %q", errOut, want)
 		}
 	}
 }

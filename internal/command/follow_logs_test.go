@@ -14,7 +14,7 @@ func TestSubmit_ShowsOneTracebackDuringRetries(t *testing.T) {
 	for _, c := range []struct {
 		end              gang.State
 		flag             string
-		code, tracebacks int // besides those in the log
+		code, tracebacks int // tracebacks excludes those in the log
 	}{{gang.Succeeded, "-logs=false", exit.OK, 1}, {gang.Failed, "-logs=false", exit.Refused, 1}, {gang.Failed, "-logs", exit.Refused, 0}} {
 		states := lifecycle("sea", c.end)
 		for i := range states[4:] {

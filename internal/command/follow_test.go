@@ -18,9 +18,9 @@ import (
 
 // An interrupt does not cancel the gang, and the output says so.
 func TestSubmit_InterruptDoesNotCancel(t *testing.T) {
-	w := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Succeeded)[:5]}}
+	sched := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Succeeded)[:5]}}
 	ctx, interrupt := context.WithCancel(t.Context())
-	s := session{args: []string{"submit", "-"}, stdin: testGangHCL, address: startAgent(t, w)}
+	s := session{args: []string{"submit", "-"}, stdin: testGangHCL, address: startAgent(t, sched)}
 	out := &triggerWriter{word: "running", fire: interrupt}
 	var errOut bytes.Buffer
 	term := &terminal.Terminal{
@@ -47,9 +47,9 @@ func (w *triggerWriter) Write(b []byte) (int, error) {
 }
 
 func TestSubmit_FollowsSeveralGangsConcurrently(t *testing.T) {
-	w := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Succeeded), "lake": lifecycle("lake", gang.Failed)}}
+	sched := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Succeeded), "lake": lifecycle("lake", gang.Failed)}}
 	src := testGangHCL + strings.Replace(testGangHCL, "sea", "lake", 1)
-	code, out, errOut := runCLI(t.Context(), session{args: []string{"submit", "-"}, stdin: src, address: startAgent(t, w)})
+	code, out, errOut := runCLI(t.Context(), session{args: []string{"submit", "-"}, stdin: src, address: startAgent(t, sched)})
 	if code != exit.Refused || errOut != "" {
 		t.Errorf("exit %d, %s", code, errOut)
 	}
@@ -63,20 +63,20 @@ func TestSubmit_FollowsSeveralGangsConcurrently(t *testing.T) {
 func TestSubmit_NamesThePlacementOnceEvenIfItMissesTheLaunch(t *testing.T) {
 	for _, missed := range [][]gang.State{nil, {gang.Launching}, {gang.Launching, gang.Running, gang.Finishing}} {
 		seen := slices.DeleteFunc(lifecycle("sea", gang.Succeeded), func(s ganginfo.Status) bool { return slices.Contains(missed, s.State) })
-		w := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": seen}}
-		_, out, _ := runCLI(t.Context(), session{args: []string{"submit", "-"}, stdin: testGangHCL, address: startAgent(t, w)})
+		sched := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": seen}}
+		_, out, _ := runCLI(t.Context(), session{args: []string{"submit", "-"}, stdin: testGangHCL, address: startAgent(t, sched)})
 		if strings.Count(out, "launching on") != 1 {
-			t.Errorf("without %v:\n%s", missed, out)
+			t.Errorf("after missing the states %v, want one line with the placement, got:\n%s", missed, out)
 		}
 	}
 }
 
 // A broken stream is reopened until the gang has ended.
 func TestSubmit_ReopensABrokenStream(t *testing.T) {
-	w := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Succeeded)}}
-	w.broken.Store(1)
-	code, out, errOut := runCLI(t.Context(), session{args: []string{"submit", "-"}, stdin: testGangHCL, address: startAgent(t, w)})
-	if code != exit.OK || strings.Count(out, "succeeded") != 1 || w.broken.Load() > 0 {
+	sched := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Succeeded)}}
+	sched.brokenStreams.Store(1)
+	code, out, errOut := runCLI(t.Context(), session{args: []string{"submit", "-"}, stdin: testGangHCL, address: startAgent(t, sched)})
+	if code != exit.OK || strings.Count(out, "succeeded") != 1 || sched.brokenStreams.Load() > 0 {
 		t.Errorf("exit %d:\n%s%s", code, out, errOut)
 	}
 }
@@ -84,21 +84,21 @@ func TestSubmit_ReopensABrokenStream(t *testing.T) {
 // A leader that loses its lock closes its streams, and for a moment there is no leader.
 func TestSubmit_FollowsAcrossAFailover(t *testing.T) {
 	t.Parallel()
-	w := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Succeeded)}}
-	w.broken.Store(1)
-	w.leaderless.Store(2)
-	code, out, errOut := runCLI(t.Context(), session{args: []string{"submit", "-"}, stdin: testGangHCL, address: startAgent(t, w)})
-	if code != exit.OK || strings.Count(out, "succeeded") != 1 || w.leaderless.Load() > 0 || strings.Count(out, gang.ErrNotLeading.Error()) != 1 {
+	sched := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Succeeded)}}
+	sched.brokenStreams.Store(1)
+	sched.leaderlessStreams.Store(2)
+	code, out, errOut := runCLI(t.Context(), session{args: []string{"submit", "-"}, stdin: testGangHCL, address: startAgent(t, sched)})
+	if code != exit.OK || strings.Count(out, "succeeded") != 1 || sched.leaderlessStreams.Load() > 0 || strings.Count(out, gang.ErrNotLeading.Error()) != 1 {
 		t.Errorf("exit %d:\n%s%s", code, out, errOut)
 	}
 }
 
 func TestSubmit_RetriesABusyAgent(t *testing.T) {
 	t.Parallel()
-	for _, with := range []error{gang.ErrOverloaded, gang.ErrNotNow} {
-		w := &fakeScheduler{busyErr: with}
-		w.busy.Store(2)
-		address := startAgent(t, w)
+	for _, busyErr := range []error{gang.ErrOverloaded, gang.ErrNotNow} {
+		sched := &fakeScheduler{busyErr: busyErr}
+		sched.busySubmits.Store(2)
+		address := startAgent(t, sched)
 		errOut := new(bytes.Buffer)
 		submit := func(retryTimeout time.Duration) int {
 			return execute(t.Context(), &terminal.Terminal{
@@ -106,11 +106,11 @@ func TestSubmit_RetriesABusyAgent(t *testing.T) {
 				Getenv: commandtest.AddressOnly(address), RetryTimeout: retryTimeout,
 			}, []string{"submit", "-detach", "-"})
 		}
-		if code := submit(0); code != exit.Refused || !strings.Contains(errOut.String(), with.Error()) {
-			t.Errorf("without patience: exit %d: %s", code, errOut)
+		if code := submit(0); code != exit.Refused || !strings.Contains(errOut.String(), busyErr.Error()) {
+			t.Errorf("without retries: exit %d, want a refusal: %s", code, errOut)
 		}
-		if code := submit(10 * time.Second); code != exit.OK || w.busy.Load() >= 0 {
-			t.Errorf("%v: exit %d: %s", with, code, errOut)
+		if code := submit(10 * time.Second); code != exit.OK || sched.busySubmits.Load() >= 0 {
+			t.Errorf("%v: exit %d: %s", busyErr, code, errOut)
 		}
 	}
 }

@@ -144,8 +144,8 @@ func testWindows() []ganginfo.WindowStatus {
 
 // A window is created, and then deleted.
 func TestMaintenance(t *testing.T) {
-	w := &fakeScheduler{}
-	address := startAgent(t, w)
+	sched := &fakeScheduler{}
+	address := startAgent(t, sched)
 	for _, c := range []struct {
 		golden string
 		args   []string
@@ -160,7 +160,7 @@ func TestMaintenance(t *testing.T) {
 	}
 }
 
-// Each finding is one line with its remedy, and affects the exit code.
+// Each finding is printed as one line with its remedy, and affects the exit code.
 func TestDoctor(t *testing.T) {
 	stray := client.Finding{Where: "nomad", Problem: "job gangd.ddim.n.x is of a lane that does not exist", Advice: "`gangd doctor -fix` purges it", Job: "gangd.ddim.n.x"}
 	clock := client.Finding{Where: "dgx-02", Problem: "its clock is 1m0s behind gangd's", Advice: "have both hosts set their clocks by NTP"}
@@ -236,15 +236,15 @@ func TestLookup_PrefersTheActiveGang(t *testing.T) {
 	address := startAgent(t, &fakeScheduler{gangs: []ganginfo.Status{active, ended}})
 	code, out, errOut := runCLI(t.Context(), session{args: []string{"cancel", "sea"}, address: address})
 	if code != exit.OK || !strings.HasPrefix(out, string(active.ID)+" is stopping") {
-		t.Errorf("%d, %s%s", code, out, errOut)
+		t.Errorf("exit %d, want the active gang to be cancelled: %s%s", code, out, errOut)
 	}
 }
 
-func TestEmptyCluster(t *testing.T) {
+func TestListCommands_ReportAnEmptyCluster(t *testing.T) {
 	address := startAgent(t, &fakeScheduler{})
 	for args, want := range map[string]string{"status": "No gangs\n", "nodes": "No nodes\n"} {
 		if code, out, _ := runCLI(t.Context(), session{args: []string{args}, address: address}); code != exit.OK || out != want {
-			t.Errorf("%s: %d, %q", args, code, out)
+			t.Errorf("%s: exit %d, output %q", args, code, out)
 		}
 	}
 }
@@ -310,39 +310,39 @@ func lifecycle(name string, end gang.State) []ganginfo.Status {
 }
 
 func TestSubmit(t *testing.T) {
-	good := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Succeeded)}}
+	succeeding := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Succeeded)}}
 	corrupted := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Succeeded)}}
 	corrupted.lifecycles["sea"][len(corrupted.lifecycles["sea"])-1].Artifact.SHA256 = strings.Repeat("0", 64)
-	nothing := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Succeeded)}}
-	nothing.lifecycles["sea"][len(nothing.lifecycles["sea"])-1].Artifact = nil
-	still := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Succeeded)}}
-	a := still.lifecycles["sea"][len(still.lifecycles["sea"])-1].Artifact
+	noArtifact := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Succeeded)}}
+	noArtifact.lifecycles["sea"][len(noArtifact.lifecycles["sea"])-1].Artifact = nil
+	gifResult := &fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Succeeded)}}
+	a := gifResult.lifecycles["sea"][len(gifResult.lifecycles["sea"])-1].Artifact
 	a.Key = "sea/video.gif"
 	a.ContentType = "image/gif"
 	dir := t.TempDir()
 	for name, c := range map[string]struct {
-		world *fakeScheduler
+		sched *fakeScheduler
 		s     session
 	}{
-		"submit":         {good, session{args: []string{"submit", "-"}, stdin: testGangHCL}},
-		"submit-live":    {good, session{args: []string{"submit", "-"}, stdin: testGangHCL, live: true}},
-		"submit-json":    {good, session{args: []string{"submit", "-json", "-"}, stdin: testGangHCL}},
-		"submit-detach":  {good, session{args: []string{"submit", "-detach", "-"}, stdin: testGangHCL + strings.Replace(testGangHCL, "sea", "lake", 1)}},
+		"submit":         {succeeding, session{args: []string{"submit", "-"}, stdin: testGangHCL}},
+		"submit-live":    {succeeding, session{args: []string{"submit", "-"}, stdin: testGangHCL, live: true}},
+		"submit-json":    {succeeding, session{args: []string{"submit", "-json", "-"}, stdin: testGangHCL}},
+		"submit-detach":  {succeeding, session{args: []string{"submit", "-detach", "-"}, stdin: testGangHCL + strings.Replace(testGangHCL, "sea", "lake", 1)}},
 		"submit-failed":  {&fakeScheduler{lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Failed)}}, session{args: []string{"submit", "-"}, stdin: testGangHCL}},
 		"submit-refused": {&fakeScheduler{submitErr: gang.Refuse("a submission has 1 to 50 gangs, this one has 51")}, session{args: []string{"submit", "-"}, stdin: testGangHCL}},
 		"submit-located": {&fakeScheduler{submitErr: gang.NameRefused("lake", gang.RefuseField("template", "Nomad has no job %q", "ddim"))},
 			session{args: []string{"submit", "-"}, stdin: testGangHCL + strings.Replace(testGangHCL, "sea", "lake", 1)}},
-		"submit-unreadable": {good, session{args: []string{"submit", "testdata/wrong.hcl"}}},
-		"submit-no-file":    {good, session{args: []string{"submit", "testdata/none.hcl"}}},
+		"submit-unreadable": {succeeding, session{args: []string{"submit", "testdata/wrong.hcl"}}},
+		"submit-no-file":    {succeeding, session{args: []string{"submit", "testdata/none.hcl"}}},
 		"submit-corrupted":  {corrupted, session{args: []string{"submit", "-o", filepath.Join(dir, "corrupted.mp4"), "-"}, stdin: testGangHCL}},
-		"submit-o":          {good, session{args: []string{"submit", "-", "-o", filepath.Join(dir, "sea.mp4")}, stdin: testGangHCL}},
-		"submit-gif-o":      {still, session{args: []string{"submit", "-o", filepath.Join(dir, "gif.mp4"), "-"}, stdin: testGangHCL}},
-		"submit-nothing-o":  {nothing, session{args: []string{"submit", "-o", filepath.Join(dir, "nothing.mp4"), "-"}, stdin: testGangHCL}},
-		"submit-no-dir":     {good, session{args: []string{"submit", "-o", "/dev/null/sea.mp4", "-"}, stdin: testGangHCL}},
-		"submit-two-o":      {good, session{args: []string{"submit", "-o", "v.mp4", "-"}, stdin: testGangHCL + testGangHCL}},
+		"submit-o":          {succeeding, session{args: []string{"submit", "-", "-o", filepath.Join(dir, "sea.mp4")}, stdin: testGangHCL}},
+		"submit-gif-o":      {gifResult, session{args: []string{"submit", "-o", filepath.Join(dir, "gif.mp4"), "-"}, stdin: testGangHCL}},
+		"submit-nothing-o":  {noArtifact, session{args: []string{"submit", "-o", filepath.Join(dir, "nothing.mp4"), "-"}, stdin: testGangHCL}},
+		"submit-no-dir":     {succeeding, session{args: []string{"submit", "-o", "/dev/null/sea.mp4", "-"}, stdin: testGangHCL}},
+		"submit-two-o":      {succeeding, session{args: []string{"submit", "-o", "v.mp4", "-"}, stdin: testGangHCL + testGangHCL}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c.s.address = startAgent(t, c.world)
+			c.s.address = startAgent(t, c.sched)
 			code, out, errOut := runCLI(t.Context(), c.s)
 			text := transcript(c.s, code, out, errOut)
 			commandtest.CompareGolden(t, name, strings.ReplaceAll(text, dir, "DIR"))
@@ -350,10 +350,10 @@ func TestSubmit(t *testing.T) {
 	}
 	files, err := filepath.Glob(filepath.Join(dir, "*"))
 	if err != nil || len(files) != 2 {
-		t.Fatalf("the artifacts that were good are to be kept, and nothing else: %v, %v", files, err)
+		t.Fatalf("got the files %v (%v), want only the two valid artifacts", files, err)
 	}
 	if saved, err := os.ReadFile(filepath.Join(dir, "sea.mp4")); err != nil || string(saved) != "moov!" {
-		t.Errorf("saved %q, %v", saved, err)
+		t.Errorf("the saved file contains %q (%v), want the artifact", saved, err)
 	}
 }
 

@@ -12,11 +12,11 @@ import (
 // commandGroup is one list in "gangd -h".
 type commandGroup struct {
 	title string
-	// names are in the order in which a user needs them.
+	// names lists the group's commands, in the order in which a new user needs them.
 	names []string
 }
 
-// commandGroups must name each command once, which a test checks.
+// commandGroups lists the sections of "gangd -h". It must name each command exactly once, which a test checks.
 var commandGroups = []commandGroup{
 	{"Common commands", []string{"run", "submit", "status", "logs", "cancel", "download"}},
 	{"Gang commands", []string{"exec", "forward", "wait", "rerun", "delete", "validate", "model", "webhooks"}},

@@ -30,8 +30,8 @@ const sweepSize = 40
 // twice, and the last was cancelled before it started.
 type sweepScheduler struct{ *arrayScheduler }
 
-func (w sweepScheduler) Submit(context.Context, []gang.Spec) ([]ganginfo.Status, error) {
-	queued := slices.Clone(w.gangs)
+func (sched sweepScheduler) Submit(context.Context, []gang.Spec) ([]ganginfo.Status, error) {
+	queued := slices.Clone(sched.gangs)
 	for i := range queued {
 		queued[i].State = gang.Queued
 		queued[i].Attempt = 0
@@ -44,7 +44,7 @@ func startSweep(t *testing.T) (address string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := sweepScheduler{&arrayScheduler{fakeScheduler: new(fakeScheduler)}}
+	sched := sweepScheduler{&arrayScheduler{fakeScheduler: new(fakeScheduler)}}
 	for i := range sweepSize + 1 {
 		g := gang.Record{
 			ID: endedArray.Element(i), State: gang.Succeeded, Attempt: 1, GPUs: 1, Accepted: commandtest.MillisAfter(0),
@@ -71,10 +71,10 @@ func startSweep(t *testing.T) (address string) {
 				t.Fatal(err)
 			}
 		}
-		w.gangs = append(w.gangs, ganginfo.Status{Record: g})
+		sched.gangs = append(sched.gangs, ganginfo.Status{Record: g})
 	}
 	logs := &limitedLogs{Logs: ranklog.Reader{Store: store}, t: t}
-	agent, err := api.New(api.Options{Scheduler: w, Arrays: w, Logs: logs, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger()})
+	agent, err := api.New(api.Options{Scheduler: sched, Arrays: sched, Logs: logs, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,7 +93,7 @@ type limitedLogs struct {
 func (l *limitedLogs) Read(ctx context.Context, g *gang.Record, q client.LogQuery) (ganginfo.LogPage, error) {
 	defer l.reading.Add(-1)
 	if n := l.reading.Add(1); n > logstream.MaxReads {
-		l.t.Errorf("%d reads are in progress", n)
+		l.t.Errorf("%d reads are in progress, want at most logstream.MaxReads", n)
 	}
 	return l.Logs.Read(ctx, g, q)
 }

@@ -22,40 +22,40 @@ import (
 // archiveScheduler is a fakeScheduler with a real archive.
 type archiveScheduler struct {
 	*fakeScheduler
-	archive  *archive.Archive
-	archived fakeScheduler
-	down     bool
+	archive     *archive.Archive
+	archived    fakeScheduler
+	archiveDown bool
 }
 
-func (w *archiveScheduler) Gang(ctx context.Context, id gang.ID) (ganginfo.Status, error) {
-	if g, err := w.archived.Gang(ctx, id); err == nil {
+func (sched *archiveScheduler) Gang(ctx context.Context, id gang.ID) (ganginfo.Status, error) {
+	if g, err := sched.archived.Gang(ctx, id); err == nil {
 		return g, nil
 	}
-	return w.fakeScheduler.Gang(ctx, id)
+	return sched.fakeScheduler.Gang(ctx, id)
 }
 
-func (w *archiveScheduler) Gangs(_ context.Context, want ganginfo.Selection) ([]ganginfo.Status, int, error) {
-	all := slices.DeleteFunc(slices.Clone(w.gangs), func(g ganginfo.Status) bool {
+func (sched *archiveScheduler) Gangs(_ context.Context, want ganginfo.Selection) ([]ganginfo.Status, int, error) {
+	all := slices.DeleteFunc(slices.Clone(sched.gangs), func(g ganginfo.Status) bool {
 		return !want.Matches(&g.Record) || !want.MatchesSpec(g.Spec) || want.After != nil && want.Order.Key(&g).Compare(*want.After) <= 0
 	})
 	slices.SortFunc(all, func(a, b ganginfo.Status) int { return want.Order.Key(&a).Compare(want.Order.Key(&b)) })
 	return all[:min(len(all), want.Limit)], len(all), nil
 }
 
-func (w *archiveScheduler) List(ctx context.Context, want ganginfo.Selection, until *ganginfo.Cursor) (ganginfo.ArchivePage, error) {
-	if w.down {
+func (sched *archiveScheduler) List(ctx context.Context, want ganginfo.Selection, until *ganginfo.Cursor) (ganginfo.ArchivePage, error) {
+	if sched.archiveDown {
 		return ganginfo.ArchivePage{}, errors.New("connection refused")
 	}
-	want.Limit = 1 // as short as the pages of a sparse filter
-	return w.archive.List(ctx, want, until)
+	want.Limit = 1 // short pages, as a filter that matches few gangs produces
+	return sched.archive.List(ctx, want, until)
 }
 
 func (*archiveScheduler) Replay(context.Context, []gang.Spec) ([]ganginfo.Status, error) {
 	return nil, nil
 }
 
-func (w *archiveScheduler) Array(_ context.Context, id gang.ID, _ string) ([]ganginfo.Status, error) {
-	elements := slices.DeleteFunc(slices.Clone(w.archived.gangs), func(g ganginfo.Status) bool { return g.Array == nil || g.Array.ID != id })
+func (sched *archiveScheduler) Array(_ context.Context, id gang.ID, _ string) ([]ganginfo.Status, error) {
+	elements := slices.DeleteFunc(slices.Clone(sched.archived.gangs), func(g ganginfo.Status) bool { return g.Array == nil || g.Array.ID != id })
 	if len(elements) == 0 {
 		return nil, gang.ErrNotFound
 	}
@@ -72,8 +72,8 @@ func startAgentWithArchive(t *testing.T) (*archiveScheduler, session) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { store.Close() })
-	w := &archiveScheduler{fakeScheduler: new(fakeScheduler), archive: &archive.Archive{Store: store}}
-	err = w.archive.Indexer().Step(t.Context())
+	sched := &archiveScheduler{fakeScheduler: new(fakeScheduler), archive: &archive.Archive{Store: store}}
+	err = sched.archive.Indexer().Step(t.Context())
 	for i, line := range []string{
 		"eval-00000001 running", "train-00000001 failed", "train-00000002 succeeded", "eval-00000002 succeeded", "sweep-0-00000003 failed",
 		"sweep-1-00000003 cancelled", "sweep-2-00000003 cancelled", "train-big-00000004 running", "twin-00000005 queued", "twin-00000006 queued",
@@ -89,19 +89,19 @@ func startAgentWithArchive(t *testing.T) (*archiveScheduler, session) {
 			g.Spec.Labels = map[string]string{"run": "a,b", "state": state}
 		}
 		if g.State.Terminal() {
-			w.archived.gangs = append(w.archived.gangs, g)
-			err = errors.Join(err, w.archive.Keep(t.Context(), g))
+			sched.archived.gangs = append(sched.archived.gangs, g)
+			err = errors.Join(err, sched.archive.Keep(t.Context(), g))
 		} else {
-			w.gangs = append(w.gangs, g)
+			sched.gangs = append(sched.gangs, g)
 		}
 	}
-	s, apiErr := api.New(api.Options{Scheduler: w, Arrays: w, History: w, Runs: w, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger()})
+	s, apiErr := api.New(api.Options{Scheduler: sched, Arrays: sched, History: sched, Runs: sched, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger()})
 	if err := errors.Join(err, apiErr); err != nil {
 		t.Fatal(err)
 	}
 	server := httptest.NewServer(s.Handler())
 	t.Cleanup(server.Close)
-	return w, session{address: server.URL}
+	return sched, session{address: server.URL}
 }
 
 func TestLookup_Names(t *testing.T) {
@@ -119,7 +119,7 @@ func TestStatus_ListsTheArchive(t *testing.T) {
 }
 
 func TestLookup_WithoutTheArchive(t *testing.T) {
-	w, s := startAgentWithArchive(t)
-	w.down = true
+	sched, s := startAgentWithArchive(t)
+	sched.archiveDown = true
 	compareSession(t, "history-outage", s, "status", "status -all -quiet", "cancel train-b", "cancel train-big", "wait sweep", "cancel -all -dry-run")
 }

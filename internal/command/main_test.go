@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// testUser runs the commands of these tests, so that their output does not depend on the machine.
+// testUser is the user who runs the commands of these tests. It is fixed, so that their output does not depend on the machine.
 const testUser = "first@laptop"
 
 func TestMain(m *testing.M) {

@@ -110,8 +110,8 @@ func TestModelCommands(t *testing.T) {
 		case code == exit.OK && s.args[1] == "push":
 			pushed = strings.TrimSpace(out)
 		case code == exit.OK && s.args[1] == "rollout":
-			errOut = "" // the phases that it saw depend on timing
-		case strings.Contains(out, "Pushed"): // so does the width of this column
+			errOut = "" // the phases that the command saw depend on timing
+		case strings.Contains(out, "Pushed"): // the width of this column depends on timing
 			out = regexp.MustCompile(`(Pushed|\S+ ago) *`).ReplaceAllString(out, "WHEN  ")
 		}
 		all.WriteString(transcript(s, code, out, errOut))
@@ -119,7 +119,7 @@ func TestModelCommands(t *testing.T) {
 	commandtest.CompareGolden(t, "model", strings.ReplaceAll(all.String(), dir, "DIR"))
 }
 
-func TestPushResumesWithinAFileAndRepairs(t *testing.T) {
+func TestPush_ResumesWithinAFileAndRepairs(t *testing.T) {
 	t.Parallel()
 	data := make([]byte, 10*weights.PieceBytes+1)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(data)

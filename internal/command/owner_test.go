@@ -19,22 +19,22 @@ var (
 )
 
 // add submits a gang after all others, and archives it if it has finished. An ID such as grid-0-00000001 is an array's element.
-func (w *archiveScheduler) add(t *testing.T, id gang.ID, state gang.State, tenant string, owner gang.Owner) {
+func (sched *archiveScheduler) add(t *testing.T, id gang.ID, state gang.State, tenant string, owner gang.Owner) {
 	t.Helper()
 	g := ganginfo.Status{
 		Record: gang.Record{ID: id, State: state, Accepted: commandtest.MillisAfter(0), Tenant: tenant, Tier: "production", GPUs: 1},
 		Spec:   &gang.Spec{Derived: gang.Derived{Submitter: owner.Token, User: owner.User}},
 	}
-	g.Seq = uint64(commandtest.Epoch.UnixMicro()) + uint64(len(w.gangs)+len(w.archived.gangs))
+	g.Seq = uint64(commandtest.Epoch.UnixMicro()) + uint64(len(sched.gangs)+len(sched.archived.gangs))
 	if strings.Contains(string(id), "-0-") {
 		g.Array = &gang.ArrayElement{ID: gang.ID(strings.Replace(string(id), "-0-", "-", 1)), Size: 1}
 	}
 	if !state.Terminal() {
-		w.gangs = append(w.gangs, g)
+		sched.gangs = append(sched.gangs, g)
 		return
 	}
-	w.archived.gangs = append(w.archived.gangs, g)
-	if err := w.archive.Keep(t.Context(), g); err != nil {
+	sched.archived.gangs = append(sched.archived.gangs, g)
+	if err := sched.archive.Keep(t.Context(), g); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -45,17 +45,17 @@ func (s session) runLine(t *testing.T, line string) (code int, out, errOut strin
 }
 
 func TestLookup_RefusesTheGangsOfOthers(t *testing.T) {
-	w, s := startAgentWithArchive(t)
-	w.add(t, "colleague-00000011", gang.Queued, "default", otherOwner)
-	w.add(t, "archived-00000012", gang.Succeeded, "default", otherOwner)
-	w.add(t, "grid-0-00000013", gang.Failed, "default", otherOwner)
-	w.add(t, "host-00000014", gang.Running, "default", gang.Owner{User: "first@login"})
-	w.add(t, "token-00000015", gang.Running, "default", gang.Owner{Token: "ci", User: testUser})
-	w.add(t, "nomad-00000016", gang.Running, "default", gang.Owner{Token: "nomad-job:gangs"})
-	w.add(t, "curl-00000017", gang.Running, "other", gang.Owner{})
-	w.add(t, "legacy-00000018", gang.Succeeded, "default", gang.Owner{})
-	w.add(t, "legacy-00000019", gang.Running, "default", gang.Owner{})
-	w.add(t, "colleague-too-00000020", gang.Queued, "default", callerOwner)
+	sched, s := startAgentWithArchive(t)
+	sched.add(t, "colleague-00000011", gang.Queued, "default", otherOwner)
+	sched.add(t, "archived-00000012", gang.Succeeded, "default", otherOwner)
+	sched.add(t, "grid-0-00000013", gang.Failed, "default", otherOwner)
+	sched.add(t, "host-00000014", gang.Running, "default", gang.Owner{User: "first@login"})
+	sched.add(t, "token-00000015", gang.Running, "default", gang.Owner{Token: "ci", User: testUser})
+	sched.add(t, "nomad-00000016", gang.Running, "default", gang.Owner{Token: "nomad-job:gangs"})
+	sched.add(t, "curl-00000017", gang.Running, "other", gang.Owner{})
+	sched.add(t, "legacy-00000018", gang.Succeeded, "default", gang.Owner{})
+	sched.add(t, "legacy-00000019", gang.Running, "default", gang.Owner{})
+	sched.add(t, "colleague-too-00000020", gang.Queued, "default", callerOwner)
 	path := filepath.Join(t.TempDir(), "out")
 	for _, command := range []string{
 		"cancel %s", "cancel -save %s", "cancel train-big %s", "pause %s", "hold %s", "release %s", "update -tier background %s",
@@ -68,7 +68,7 @@ func TestLookup_RefusesTheGangsOfOthers(t *testing.T) {
 			"colleague-0000": "colleague-00000011", "arch": "archived-00000012", "grid-0": "grid-00000013",
 		} {
 			if isPrefix := gang.ID(id).Name() != arg; isPrefix && command == "delete %s" {
-				continue // it takes no prefix at all
+				continue // delete accepts no prefixes
 			}
 			line := fmt.Sprintf(command, arg)
 			code, out, errOut := s.runLine(t, line)
@@ -80,11 +80,11 @@ func TestLookup_RefusesTheGangsOfOthers(t *testing.T) {
 }
 
 func TestLookup_FindsOwnGangBehindManyOfOthers(t *testing.T) {
-	w, s := startAgentWithArchive(t)
-	w.add(t, "busy-00000011", gang.Failed, "other", callerOwner)
+	sched, s := startAgentWithArchive(t)
+	sched.add(t, "busy-00000011", gang.Failed, "other", callerOwner)
 	for i := range 10 * lookup.MaxCandidates {
 		state := []gang.State{gang.Succeeded, gang.Queued}[i%2]
-		w.add(t, gang.ID(fmt.Sprintf("busy-1%07d", i)), state, "other", otherOwner)
+		sched.add(t, gang.ID(fmt.Sprintf("busy-1%07d", i)), state, "other", otherOwner)
 	}
 	for _, line := range []string{
 		"status busy", "status bus", "wait busy", "cancel -dry-run busy", "cancel -dry-run bus", "delete -dry-run busy",
@@ -98,27 +98,27 @@ func TestLookup_FindsOwnGangBehindManyOfOthers(t *testing.T) {
 }
 
 func TestLookup_Owners(t *testing.T) {
-	w, s := startAgentWithArchive(t)
-	w.add(t, "train-00000011", gang.Running, "other", gang.Owner{Token: "team", User: "second@login"})
-	w.add(t, "tune-00000012", gang.Succeeded, "default", otherOwner)
-	w.add(t, "tune-00000013", gang.Queued, "default", gang.Owner{})
-	w.add(t, "solo-00000014", gang.Queued, "default", gang.Owner{})
-	w.add(t, "grid-0-00000015", gang.Failed, "default", otherOwner)
-	w.add(t, "moved-00000016", gang.Succeeded, "default", callerOwner)
-	w.add(t, "moved-00000017", gang.Succeeded, "default", gang.Owner{User: "first@login"})
-	w.add(t, "moved-00000018", gang.Succeeded, "default", otherOwner)
+	sched, s := startAgentWithArchive(t)
+	sched.add(t, "train-00000011", gang.Running, "other", gang.Owner{Token: "team", User: "second@login"})
+	sched.add(t, "tune-00000012", gang.Succeeded, "default", otherOwner)
+	sched.add(t, "tune-00000013", gang.Queued, "default", gang.Owner{})
+	sched.add(t, "solo-00000014", gang.Queued, "default", gang.Owner{})
+	sched.add(t, "grid-0-00000015", gang.Failed, "default", otherOwner)
+	sched.add(t, "moved-00000016", gang.Succeeded, "default", callerOwner)
+	sched.add(t, "moved-00000017", gang.Succeeded, "default", gang.Owner{User: "first@login"})
+	sched.add(t, "moved-00000018", gang.Succeeded, "default", otherOwner)
 	compareSession(t, "owners", s, "wait moved", "status -submitter team",
 		"cancel train", "cancel train-00000011", "cancel tune", "cancel solo", "cancel sol", "delete solo", "wait grid", "wait gri",
 		"status train-00000011", "status -state active", "status -mine -state active", "cancel -dry-run -user second@login")
 
-	w.down = true
+	sched.archiveDown = true
 	compareSession(t, "owners-outage", s, "cancel train", "cancel solo", "delete train")
 }
 
 func TestCompletion_OffersOtherUsersGangsOnlyToReadOnlyCommands(t *testing.T) {
-	w, s := startAgentWithArchive(t)
-	w.add(t, "eval-00000011", gang.Running, "default", otherOwner)
-	w.add(t, "tune-00000012", gang.Running, "default", otherOwner)
+	sched, s := startAgentWithArchive(t)
+	sched.add(t, "eval-00000011", gang.Running, "default", otherOwner)
+	sched.add(t, "tune-00000012", gang.Running, "default", otherOwner)
 	for line, want := range map[string]string{
 		"cancel ev": "eval-00000001", "logs ev": "eval-00000001", "cancel tu": "", "download tu": "", "logs tu": "tune-00000012",
 	} {

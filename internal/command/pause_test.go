@@ -9,8 +9,8 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-func (w *fakeScheduler) SaveAndStop(_ context.Context, id gang.ID, _ gang.StopOptions, _ gang.Actor) (ganginfo.Status, error) {
-	return w.lifecycles[id.Name()][0], nil
+func (sched *fakeScheduler) SaveAndStop(_ context.Context, id gang.ID, _ gang.StopOptions, _ gang.Actor) (ganginfo.Status, error) {
+	return sched.lifecycles[id.Name()][0], nil
 }
 
 func TestPause_ReportsTheOutcome(t *testing.T) {

@@ -77,10 +77,10 @@ func TestReplay_EarlierRules(t *testing.T) {
 		})
 	}
 	if code, out, _ := runCLI(t.Context(), session{args: []string{"sim", "-json", "-replay", file}}); code != exit.OK || !bytes.HasSuffix(text, []byte(out)) || out == "" {
-		t.Errorf("exit %d; in JSON it is\n%s", code, out)
+		t.Errorf("exit %d; want the JSON output to repeat the recording, got:\n%s", code, out)
 	}
 	if code, out, _ := runCLI(t.Context(), session{args: []string{"sim", "-json", "-replay", "-", "-at", "2"}, stdin: string(text)}); code != exit.OK || strings.Count(out, "\n") != 2 {
-		t.Errorf("exit %d; in JSON, up to event 2 of standard input, it is\n%s", code, out)
+		t.Errorf("exit %d; want 2 JSON lines with -at 2, got:\n%s", code, out)
 	}
 }
 
@@ -95,7 +95,7 @@ func TestReplay_Comparison(t *testing.T) {
 	}
 	current := string(text)
 	earlier := strings.Replace(current, fmt.Sprint(`"rules_revision":`, replay.Revision), `"rules_revision":1`, 1)
-	withoutDecisions := func(text string) string { // and without the events after the first one that had any
+	withoutDecisions := func(text string) string { // also drops the events after the first one with a decision
 		before, _, _ := strings.Cut(text, `,"decisions":[`)
 		return before + "}\n"
 	}

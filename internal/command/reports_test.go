@@ -69,11 +69,11 @@ func TestUsage(t *testing.T) {
 		"usage -to 2026-01", "usage -from 03/04/2026", "usage -from 2026-04 -to 2026-03", "usage -by node", "usage -trace")
 }
 
-func TestTraceReadsTheExport(t *testing.T) {
+func TestTrace_ReadsTheUsageExport(t *testing.T) {
 	_, exported, _ := runCLI(t.Context(), session{args: []string{"usage", "-trace"}, address: startAgent(t, &fakeScheduler{})})
 	code, _, notes := runCLI(t.Context(), session{args: strings.Fields("trace -cluster testdata/trace-cluster.hcl -"), stdin: exported})
 	if code != exit.OK || !strings.Contains(notes, "Read 2 jobs.") || !strings.Contains(notes, "to "+formulaTenant+".") {
-		t.Errorf("%d: %s", code, notes)
+		t.Errorf("exit %d: %s", code, notes)
 	}
 }
 

@@ -23,7 +23,7 @@ func tryUpload(t *testing.T, dir string, env map[string]string, line string) (ou
 	}))
 	defer agent.Close()
 	t.Chdir(dir)
-	t.Setenv("HOME", t.TempDir()) // git's configuration
+	t.Setenv("HOME", t.TempDir()) // hides the user's git configuration
 	getenv := func(name string) string {
 		if name == "GANGD_ADDR" {
 			return agent.URL

@@ -24,8 +24,8 @@ func readText(t *testing.T, path string) string {
 	return string(text)
 }
 
-// simulated returns the output of gangd sim, without the lines' indentation.
-func simulated(t *testing.T, scenario string) (lines []string) {
+// simulate returns the output of gangd sim, without the lines' indentation.
+func simulate(t *testing.T, scenario string) (lines []string) {
 	t.Helper()
 	code, out, errOut := runCLI(t.Context(), session{args: []string{"sim", "-"}, stdin: scenario})
 	if code != exit.OK {
@@ -38,7 +38,7 @@ func simulated(t *testing.T, scenario string) (lines []string) {
 }
 
 func TestSchedulingPage_QuotesTheSimulator(t *testing.T) {
-	output := simulated(t, readText(t, schedulingScenario))
+	output := simulate(t, readText(t, schedulingScenario))
 	quotes := regexp.MustCompile("(?s)```text output\n(.*?)```").FindAllStringSubmatch(readText(t, schedulingPage), -1)
 	if len(quotes) == 0 {
 		t.Fatal("the page quotes no output")
@@ -62,7 +62,7 @@ func TestSchedulingPage_Variations(t *testing.T) {
 		{`duration = "1m"`, `duration = "3m"`, "30s  eval    pending       reserved_for_other"},
 		{`"8m20s"`, `"8m1s"`, "8m1s  retake  started       attempt 1 on 8 GPUs: n-2"},
 	} {
-		if output := strings.Join(simulated(t, strings.Replace(scenario, c.old, c.new, 1)), "\n"); !strings.Contains(output, c.want) {
+		if output := strings.Join(simulate(t, strings.Replace(scenario, c.old, c.new, 1)), "\n"); !strings.Contains(output, c.want) {
 			t.Errorf("with %s, %q is missing from:\n%s", c.new, c.want, output)
 		}
 	}

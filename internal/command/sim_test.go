@@ -40,7 +40,7 @@ func TestSim(t *testing.T) {
 func TestReplay_MatchesEveryRecordedScenario(t *testing.T) {
 	files, err := filepath.Glob("../sim/testdata/*.hcl")
 	if err != nil || len(files) == 0 {
-		t.Fatalf("%d scenarios, %v", len(files), err)
+		t.Fatalf("found %d scenarios (%v), want at least one", len(files), err)
 	}
 	for _, scenario := range files {
 		file := filepath.Join(t.TempDir(), "play.jsonl")
@@ -60,8 +60,8 @@ func (fullDisk) Write([]byte) (int, error) { return 0, errors.New("the disk is f
 func TestSim_ReportsAWriteError(t *testing.T) {
 	for _, options := range [][]string{{}, {"-json"}} {
 		var errOut bytes.Buffer
-		tm := &terminal.Terminal{Out: fullDisk{}, Err: &errOut, Now: time.Now}
-		if code := execute(t.Context(), tm, append([]string{"sim", "testdata/scenario.hcl"}, options...)); code != exit.Refused || errOut.Len() == 0 {
+		term := &terminal.Terminal{Out: fullDisk{}, Err: &errOut, Now: time.Now}
+		if code := execute(t.Context(), term, append([]string{"sim", "testdata/scenario.hcl"}, options...)); code != exit.Refused || errOut.Len() == 0 {
 			t.Errorf("%v: exit %d, %q", options, code, errOut.String())
 		}
 	}

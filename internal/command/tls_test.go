@@ -38,14 +38,14 @@ func TestConnect_OverTLSThroughAFollower(t *testing.T) {
 		return path
 	}
 	operator, other := strings.Repeat("op", 20), strings.Repeat("ot", 20)
-	serveOver := func(w api.Scheduler) string {
+	serveOver := func(sched api.Scheduler) string {
 		log := hclog.NewNullLogger()
 		gate, err := tokens.New(write("operator", operator), log)
 		if err != nil {
 			t.Fatal(err)
 		}
 		gate.Set([]auth.Record{})
-		opts := api.Options{Scheduler: w, Registry: prometheus.NewRegistry(), Log: log, Gate: gate, Audit: audit.ToLog(log)}
+		opts := api.Options{Scheduler: sched, Registry: prometheus.NewRegistry(), Log: log, Gate: gate, Audit: audit.ToLog(log)}
 		files := tlsconfig.Files{Cert: cert, Key: key, CA: ca.File, ServerName: "gangd"}
 		opts.TLS.Client = files.Client
 		opts.TLS.Server, err = files.Server("http/1.1", "", log)
@@ -77,13 +77,13 @@ func TestConnect_OverTLSThroughAFollower(t *testing.T) {
 		env  map[string]string
 		want string
 	}{
-		"all right":      {map[string]string{"GANGD_TOKEN_FILE": write("own", operator), "GANGD_CACERT": ca.File}, "sea-k3v9qd2m"},
-		"without a CA":   {map[string]string{"GANGD_TOKEN": operator}, "GANGD_CACERT"},
-		"without TLS":    {map[string]string{"GANGD_ADDR": strings.Replace(follower, "https", "http", 1)}, "https://"},
-		"another name":   {map[string]string{"GANGD_TOKEN": operator, "GANGD_CACERT": ca.File, "GANGD_TLS_SERVER_NAME": "consul"}, "certificate"},
-		"without token":  {map[string]string{"GANGD_CACERT": ca.File}, "GANGD_TOKEN"},
-		"another token":  {map[string]string{"GANGD_TOKEN": other, "GANGD_CACERT": ca.File}, "not valid"},
-		"a shared token": {map[string]string{"GANGD_TOKEN_FILE": "testdata/agent.hcl"}, "chmod 600"},
+		"valid token and CA":              {map[string]string{"GANGD_TOKEN_FILE": write("own", operator), "GANGD_CACERT": ca.File}, "sea-k3v9qd2m"},
+		"without a CA":                    {map[string]string{"GANGD_TOKEN": operator}, "GANGD_CACERT"},
+		"without TLS":                     {map[string]string{"GANGD_ADDR": strings.Replace(follower, "https", "http", 1)}, "https://"},
+		"wrong server name":               {map[string]string{"GANGD_TOKEN": operator, "GANGD_CACERT": ca.File, "GANGD_TLS_SERVER_NAME": "consul"}, "certificate"},
+		"without token":                   {map[string]string{"GANGD_CACERT": ca.File}, "GANGD_TOKEN"},
+		"unknown token":                   {map[string]string{"GANGD_TOKEN": other, "GANGD_CACERT": ca.File}, "not valid"},
+		"token file that others can read": {map[string]string{"GANGD_TOKEN_FILE": "testdata/agent.hcl"}, "chmod 600"},
 	} {
 		var out bytes.Buffer
 		term := &terminal.Terminal{Out: &out, Err: &out, Width: func() int { return 0 }, Now: func() time.Time { return commandtest.Now },
@@ -95,12 +95,12 @@ func TestConnect_OverTLSThroughAFollower(t *testing.T) {
 			}}
 		execute(t.Context(), term, []string{"status"})
 		if text := out.String(); !strings.Contains(text, c.want) || strings.Contains(text, operator) || strings.Contains(text, other) {
-			t.Errorf("%s: it prints %q, want %q", name, text, c.want)
+			t.Errorf("%s: the command printed %q, want %q and no token", name, text, c.want)
 		}
 	}
 }
 
-// followerOf forwards to a leader.
+// followerOf is the scheduler of a follower, whose agent forwards requests to leader.
 type followerOf struct {
 	api.Scheduler
 	leader string

@@ -15,14 +15,14 @@ func tracePools(flags ...string) session {
 	return session{args: append(args, "testdata/trace.csv"), address: "no agent"}
 }
 
-func TestTraceComparesFleets(t *testing.T) {
+func TestTrace_ComparesFleets(t *testing.T) {
 	for name, s := range map[string]session{"trace-pools": tracePools(), "trace-pools-json": tracePools("-json", "-planned-only", "-exclude", "0s-1s")} {
 		code, out, errOut := runCLI(t.Context(), s)
 		commandtest.CompareGolden(t, name, transcript(s, code, out, errOut))
 	}
 }
 
-func TestTracePlotsFleets(t *testing.T) {
+func TestTrace_PlotsFleets(t *testing.T) {
 	for _, until := range []string{"0s", "1m", "24h"} {
 		path := filepath.Join(t.TempDir(), "fleets.html")
 		if code, _, errOut := runCLI(t.Context(), tracePools("-html", path, "-until", until)); code != exit.OK {
@@ -35,7 +35,7 @@ func TestTracePlotsFleets(t *testing.T) {
 	}
 }
 
-func TestTraceRefusesFlagsThatDoNotSuitPools(t *testing.T) {
+func TestTrace_RefusesOptionsThatConflictWithPools(t *testing.T) {
 	for _, flags := range []string{"-compare", "-check", "-export armada", "-spot-mtbf 1h", "-exclude 2h-1h", "-planned-only -cluster testdata/trace-cluster.hcl"} {
 		if code, out, errOut := runCLI(t.Context(), tracePools(strings.Fields(flags)...)); code != exit.Usage || out != "" {
 			t.Errorf("%s: exit %d: %s%s", flags, code, out, errOut)

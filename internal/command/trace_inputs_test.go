@@ -16,7 +16,7 @@ func traceInput(t *testing.T, file string) (report, notes string) {
 	return out, errOut
 }
 
-func TestTraceVariantsGiveTheSameReport(t *testing.T) {
+func TestTrace_InputVariantsGiveTheSameReport(t *testing.T) {
 	want, _ := traceInput(t, "trace.csv")
 	for file, note := range map[string]string{
 		"trace-capital-titles.csv": "", "trace-late-start.csv": "", "trace-cr.csv": "", "trace-dates.csv": "", "trace-unix-time.csv": "",
@@ -31,7 +31,7 @@ func TestTraceVariantsGiveTheSameReport(t *testing.T) {
 	}
 }
 
-func TestTraceNotes(t *testing.T) {
+func TestTrace_PrintsNotesAboutTheInput(t *testing.T) {
 	for file, want := range map[string]string{
 		"sacct.txt": "Read 2 jobs.", "jobs.swf": "Read 2 jobs.", "trace-model-case.csv": `separate models: "Wan" and "wan"`,
 	} {

@@ -11,22 +11,22 @@ import (
 )
 
 func TestTrace(t *testing.T) {
-	on := []string{"trace", "-cluster", "testdata/trace-cluster.hcl", "-column", "gpus=num_gpu"}
-	with := func(args ...string) []string { return append(on[:len(on):len(on)], args...) }
+	baseArgs := []string{"trace", "-cluster", "testdata/trace-cluster.hcl", "-column", "gpus=num_gpu"}
+	withArgs := func(args ...string) []string { return append(baseArgs[:len(baseArgs):len(baseArgs)], args...) }
 	text, err := os.ReadFile("testdata/trace.csv")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for name, s := range map[string]session{
-		"trace":            {args: with("-tier", "interactive:max-gpus=1,max-estimate=10m", "-check", "testdata/trace.csv")},
-		"trace-compare":    {args: with("-compare", "-estimates", "class-median", "-checkpoint-every", "30s", "testdata/trace.csv")},
-		"trace-json":       {args: with("-json", "-policy", "easy", "-"), stdin: string(text)},
-		"trace-failures":   {args: with("-check", "-node-mtbf", "10m", "-gpu-mtbf", "2h", "-slow-mtbf", "1h", "-repair", "5m", "-seed", "3", "testdata/trace.csv")},
+		"trace":            {args: withArgs("-tier", "interactive:max-gpus=1,max-estimate=10m", "-check", "testdata/trace.csv")},
+		"trace-compare":    {args: withArgs("-compare", "-estimates", "class-median", "-checkpoint-every", "30s", "testdata/trace.csv")},
+		"trace-json":       {args: withArgs("-json", "-policy", "easy", "-"), stdin: string(text)},
+		"trace-failures":   {args: withArgs("-check", "-node-mtbf", "10m", "-gpu-mtbf", "2h", "-slow-mtbf", "1h", "-repair", "5m", "-seed", "3", "testdata/trace.csv")},
 		"trace-service":    {args: []string{"trace", "-check", "-cluster", "testdata/trace-service.hcl", "testdata/trace-service.csv"}},
 		"trace-unreadable": {args: []string{"trace", "-cluster", "testdata/trace-cluster.hcl", "testdata/wrong-trace.csv"}},
-		"trace-no-file":    {args: with("testdata/none.csv")},
+		"trace-no-file":    {args: withArgs("testdata/none.csv")},
 		"trace-no-cluster": {args: []string{"trace", "-cluster", "testdata/wrong-scenario.hcl", "testdata/trace.csv"}},
-		"trace-rule":       {args: with("-tier", "gold", "testdata/trace.csv")},
+		"trace-rule":       {args: withArgs("-tier", "gold", "testdata/trace.csv")},
 		"trace-usage":      {args: []string{"trace", "testdata/trace.csv"}},
 		"trace-help":       {args: []string{"trace", "-h"}},
 		"sim-compare":      {args: []string{"sim", "-compare", "testdata/scenario.hcl"}},
@@ -46,14 +46,14 @@ func TestTrace_RejectsInvalidOptions(t *testing.T) {
 	} {
 		args := []string{"trace", "-cluster", "testdata/trace-cluster.hcl", "-column", "gpus=num_gpu", option, value, "testdata/trace.csv"}
 		code, out, errOut := runCLI(t.Context(), session{args: args})
-		problem, _, _ := strings.Cut(errOut, "\n") // the help below it names all options
+		problem, _, _ := strings.Cut(errOut, "\n") // only the first line, because the help below it names all options
 		if code != exit.Usage || out != "" || !strings.Contains(problem, strings.TrimPrefix(option, "-")) {
 			t.Errorf("%s %s: exit %d, %s%s", option, value, code, out, errOut)
 		}
 	}
 }
 
-func TestTraceExport(t *testing.T) {
+func TestTrace_ExportsArmadaFiles(t *testing.T) {
 	dir := t.TempDir()
 	args := []string{"trace", "-cluster", "testdata/trace-cluster.hcl", "-column", "gpus=num_gpu", "-export", "armada", "-export-dir", dir, "testdata/trace.csv"}
 	code, out, errOut := runCLI(t.Context(), session{args: args})
@@ -63,7 +63,7 @@ func TestTraceExport(t *testing.T) {
 	}
 	args[8] = filepath.Join(dir, "none")
 	if code, _, errOut := runCLI(t.Context(), session{args: args}); code != exit.Refused || !strings.Contains(errOut, args[8]) {
-		t.Errorf("into a folder that is none: exit %d, %s", code, errOut)
+		t.Errorf("export to a missing directory: exit %d, %s", code, errOut)
 	}
 }
 
@@ -81,7 +81,7 @@ func TestSimulation_WritesHTMLCharts(t *testing.T) {
 			t.Errorf("%s: exit %d, %s, %v, %d bytes", name, code, errOut, err, len(page))
 		}
 		if code, _, errOut := runCLI(t.Context(), session{args: append(args, "-html", filepath.Join(dir, "none", "x"))}); code != exit.Refused || !strings.Contains(errOut, "none") {
-			t.Errorf("%s into a folder that is none: exit %d, %s", name, code, errOut)
+			t.Errorf("%s with -html in a missing directory: exit %d, %s", name, code, errOut)
 		}
 	}
 }

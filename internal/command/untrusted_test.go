@@ -11,12 +11,12 @@ import (
 
 func TestOutput_EscapesUntrustedText(t *testing.T) {
 	const text = "\x1b]52;c;eA==\a\u009b2J\u202e\u2066\u2028\r\x1f\nFORGED"
-	w := &fakeScheduler{
+	sched := &fakeScheduler{
 		gangs: testGangs(), nodes: testCluster(), tokens: testTokens(), windows: testWindows(), shares: testShares(),
 		findings: []client.Finding{{Where: text, Problem: text, Advice: "x" + text}}, quarantined: []ganginfo.QuarantineStatus{{Node: text}},
 		lifecycles: map[string][]ganginfo.Status{"sea": lifecycle("sea", gang.Failed)},
 	}
-	for _, gangs := range [][]ganginfo.Status{w.gangs, w.lifecycles["sea"]} {
+	for _, gangs := range [][]ganginfo.Status{sched.gangs, sched.lifecycles["sea"]} {
 		for i := range gangs {
 			g := &gangs[i]
 			g.Why = text
@@ -26,19 +26,19 @@ func TestOutput_EscapesUntrustedText(t *testing.T) {
 			g.Artifact = &gang.Artifact{ContentType: text}
 		}
 	}
-	w.nodes[1].Why = text
-	w.nodes[1].GPUs[6].Reason = text
-	w.tokens[0].Name = text
-	w.windows[0].Name = text
-	w.shares.Tenants[0].Name = text
+	sched.nodes[1].Why = text
+	sched.nodes[1].GPUs[6].Reason = text
+	sched.tokens[0].Name = text
+	sched.windows[0].Name = text
+	sched.shares.Tenants[0].Name = text
 	check := func(s session) {
 		_, out, errOut := runCLI(t.Context(), s)
 		shown := strings.NewReplacer("\r\x1b[K", "", "\x1b[1m", "", "\x1b[0m", "").Replace(out + errOut)
 		if strings.ContainsAny(shown, "\x1b\a\u009b\u202e\u2066\u2028\r\x1f") || strings.Contains(shown, "\nFORGED") || !s.live && !strings.Contains(shown, "FORGED") {
-			t.Errorf("%q printed %q", s.args, shown)
+			t.Errorf("%q printed %q, want the untrusted text escaped", s.args, shown)
 		}
 	}
-	address := startAgent(t, w)
+	address := startAgent(t, sched)
 	for _, line := range []string{
 		"status", "status -json", "status sea", "status dune", "explain dune", "wait dune", "cancel -all -dry-run", "submit -",
 		"nodes", "nodes n-1", "doctor", "token list", "maintenance", "quarantine", "shares",

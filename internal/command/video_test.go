@@ -61,7 +61,7 @@ func testVideos() (map[string]client.Video, []ganginfo.Status) {
 	return videos, gangs
 }
 
-// startWithVideos serves video routes in front of a fakeScheduler. Paths below forbidden get 403.
+// startWithVideos serves video routes in front of a fakeScheduler. Paths that start with forbidden get status 403.
 func startWithVideos(t *testing.T, forbidden string) session {
 	videos, gangs := testVideos()
 	agent, err := url.Parse(startAgent(t, &fakeScheduler{gangs: gangs}))
@@ -111,7 +111,7 @@ func videoCommands(lines ...string) []string {
 	for i, line := range lines {
 		words := strings.Fields(line)
 		for j, word := range words {
-			if name, is := strings.CutPrefix(word, "@"); is {
+			if name, isPlaceholder := strings.CutPrefix(word, "@"); isPlaceholder {
 				words[j] = videoID(name)
 			}
 		}

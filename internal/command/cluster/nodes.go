@@ -84,18 +84,18 @@ func showNodes(t *terminal.Terminal, c client.Cluster, args []string, asJSON boo
 }
 
 func nodeRows(t *terminal.Terminal, c client.Cluster) [][]string {
-	title := []string{"ID", "Name"}
-	datacenters := slices.ContainsFunc(c.Nodes, func(n client.NodeStatus) bool { return n.Datacenter != c.Nodes[0].Datacenter })
-	if datacenters {
-		title = append(title, "Datacenter")
+	titles := []string{"ID", "Name"}
+	showDatacenters := slices.ContainsFunc(c.Nodes, func(n client.NodeStatus) bool { return n.Datacenter != c.Nodes[0].Datacenter })
+	if showDatacenters {
+		titles = append(titles, "Datacenter")
 	}
 	for _, level := range c.Levels {
-		title = append(title, capitalize(level))
+		titles = append(titles, capitalize(level))
 	}
-	rows := [][]string{slices.Concat(title, []string{"State", "GPUs", "Free", "Warm", "Unhealthy", "Model"}, view.TelemetryTitles, []string{"Heartbeat", "Reason"})}
+	rows := [][]string{slices.Concat(titles, []string{"State", "GPUs", "Free", "Warm", "Unhealthy", "Model"}, view.TelemetryTitles, []string{"Heartbeat", "Reason"})}
 	for _, n := range slices.SortedFunc(slices.Values(c.Nodes), view.CompareNodes) {
 		row := []string{display.ShortID(n.ID), n.Name}
-		if datacenters {
+		if showDatacenters {
 			row = append(row, cmp.Or(n.Datacenter, "-"))
 		}
 		for i := range c.Levels {
@@ -237,27 +237,27 @@ func warmSuffix(n client.NodeStatus) string {
 
 // otherJobsSuffix returns the note on how many GPUs other Nomad jobs use.
 func otherJobsSuffix(n client.NodeStatus) string {
-	held := 0
+	used := 0
 	for _, g := range n.GPUs {
 		if g.Job != "" {
-			held++
+			used++
 		}
 	}
-	if held == 0 {
+	if used == 0 {
 		return ""
 	}
-	return fmt.Sprintf(", %d used by other jobs", held)
+	return fmt.Sprintf(", %d used by other jobs", used)
 }
 
-// freeCapacityText describes a node's free CPU or memory, whichever text formats. It returns "" if the node's resources
-// are unknown.
-func freeCapacityText(n client.NodeStatus, text func(client.Resources) string) string {
+// freeCapacityText describes a node's free CPU or free memory. format selects one of the two, and formats it.
+// freeCapacityText returns "" if the node's resources are unknown.
+func freeCapacityText(n client.NodeStatus, format func(client.Resources) string) string {
 	if n.Resources == nil {
 		return ""
 	}
-	s := fmt.Sprintf("%s of %s free", text(n.Resources.Free), text(n.Resources.Capacity))
+	s := fmt.Sprintf("%s of %s free", format(n.Resources.Free), format(n.Resources.Capacity))
 	if n.Resources.OtherJobs != (client.Resources{}) {
-		s += fmt.Sprintf("; other jobs use %s", text(n.Resources.OtherJobs))
+		s += fmt.Sprintf("; other jobs use %s", format(n.Resources.OtherJobs))
 	}
 	return s
 }

@@ -37,6 +37,6 @@ func TestWarmGPUs_ExcludesALostLane(t *testing.T) {
 func TestWarmGPUs_IsZeroOnASilentNode(t *testing.T) {
 	n := client.NodeStatus{State: "silent", GPUs: []client.GPUStatus{{Lane: "idle", Healthy: true}}}
 	if got := warmGPUs(n); got != 0 {
-		t.Errorf("%d warm GPUs of no free ones", got)
+		t.Errorf("got %d warm GPUs, want 0 because none is free", got)
 	}
 }

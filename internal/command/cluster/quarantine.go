@@ -15,10 +15,10 @@ import (
 
 // QuarantineCommand implements "gangd quarantine".
 type QuarantineCommand struct {
-	start  string
-	reason string
-	end    string
-	asJSON bool
+	startUUID string
+	reason    string
+	endUUID   string
+	asJSON    bool
 }
 
 // Describe returns the command's name and help text.
@@ -35,9 +35,9 @@ func (*QuarantineCommand) Describe() cmdline.Description {
 
 // Flags declares the command's options.
 func (cmd *QuarantineCommand) Flags(_ *terminal.Terminal, flags *flag.FlagSet) {
-	flags.StringVar(&cmd.start, "start", "", "Quarantine the GPU with this `UUID`. A gang that is using it continues.")
+	flags.StringVar(&cmd.startUUID, "start", "", "Quarantine the GPU with this `UUID`. A gang that is using it continues.")
 	flags.StringVar(&cmd.reason, "reason", "", "Record this `TEXT` with -start.")
-	flags.StringVar(&cmd.end, "end", "", "Release the `GPU` with this UUID or UUID prefix.")
+	flags.StringVar(&cmd.endUUID, "end", "", "Release the `GPU` with this UUID or UUID prefix.")
 	flags.BoolVar(&cmd.asJSON, "json", false, "Print the API response as JSON.")
 }
 
@@ -46,7 +46,7 @@ func (cmd *QuarantineCommand) Check(args []string) error {
 	if len(args) > 0 {
 		return errors.New("quarantine takes no arguments; use -end to release a GPU")
 	}
-	if cmd.start != "" && cmd.end != "" || cmd.start == "" && cmd.reason != "" {
+	if cmd.startUUID != "" && cmd.endUUID != "" || cmd.startUUID == "" && cmd.reason != "" {
 		return errors.New("use either -start, with an optional -reason, or -end")
 	}
 	return nil
@@ -57,10 +57,10 @@ func (cmd *QuarantineCommand) Run(ctx context.Context, t *terminal.Terminal, c *
 	var err error
 	var q client.Quarantine
 	switch {
-	case cmd.start != "":
-		q, err = c.QuarantineGPU(ctx, cmd.start, cmd.reason)
-	case cmd.end != "":
-		q, err = c.ReleaseGPU(ctx, cmd.end)
+	case cmd.startUUID != "":
+		q, err = c.QuarantineGPU(ctx, cmd.startUUID, cmd.reason)
+	case cmd.endUUID != "":
+		q, err = c.ReleaseGPU(ctx, cmd.endUUID)
 	default:
 		q, err = c.Quarantine(ctx)
 	}

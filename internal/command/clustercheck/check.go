@@ -104,11 +104,11 @@ func runCheck(ctx context.Context, t *terminal.Terminal, c *client.Client, o che
 	return report, err
 }
 
-func reportOutcome(ctx context.Context, t *terminal.Terminal, report check.Report, stopped error, o checkOptions) int {
+func reportOutcome(ctx context.Context, t *terminal.Terminal, report check.Report, runErr error, o checkOptions) int {
 	code := exit.OK
 	switch {
-	case stopped != nil:
-		code = cmdline.Fail(ctx, t, stopped)
+	case runErr != nil:
+		code = cmdline.Fail(ctx, t, runErr)
 	case o.asJSON:
 		t.PrintJSON(report)
 	default:

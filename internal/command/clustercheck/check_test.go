@@ -20,19 +20,19 @@ func TestCheckWaits_EveryWaitEnds(t *testing.T) {
 		_, early := w.verdict(check.Test{Kind: check.SaveTest}, g, time.Minute)
 		w.add(g, time.Hour)
 		if failure, done := w.verdict(check.Test{Kind: check.SaveTest}, g, time.Minute); early || !done || failure.Test != want {
-			t.Errorf("%s: got %+v, early %t", want, failure, early)
+			t.Errorf("want a failure of test %s, got %+v; verdict before the timeout: %t", want, failure, early)
 		}
 	}
 }
 
-func TestCheckNode_OmitsTheDisplayGPU(t *testing.T) {
-	node, unusable := checkNode(client.NodeStatus{GPUs: []client.GPUStatus{
+func TestToCheckNode_OmitsTheDisplayGPU(t *testing.T) {
+	node, unusable := toCheckNode(client.NodeStatus{GPUs: []client.GPUStatus{
 		{Index: 0, Model: "T400-4GB", MemoryMiB: 4096, Healthy: true},
 		{Index: 1, Model: "A100-40GB", MemoryMiB: 40960, Healthy: true},
 		{Index: 2, Model: "A100-40GB", MemoryMiB: 40960, Healthy: true},
 	}})
 	if node.Model != "A100-40GB" || len(node.GPUs) != 2 || len(unusable) != 1 {
-		t.Errorf("got %+v, without %q", node, unusable)
+		t.Errorf("got the node %+v and the unusable GPUs %q, want two A100s and one unusable GPU", node, unusable)
 	}
 }
 

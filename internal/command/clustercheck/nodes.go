@@ -19,8 +19,9 @@ import (
 func nodesToCheck(selected []client.NodeStatus, named map[string]bool) (nodes []*check.Node, skipped []check.Skipped) {
 	seen := make(map[string]bool)
 	for _, n := range selected {
-		node, unusable := checkNode(n)
-		// gangd's own checks have already found an unhealthy node or GPU to be at fault.
+		node, unusable := toCheckNode(n)
+		// Skipping a node fails the check if the user named the node, or if gangd's own health checks have already
+		// found the node or one of its GPUs faulty.
 		skip := check.Skipped{Node: n.Name, Fails: named[n.ID] || n.FailedCheck != ""}
 		faultyGPU := slices.ContainsFunc(n.GPUs, func(g client.GPUStatus) bool { return !g.Healthy && g.Job == "" })
 		switch {
@@ -82,8 +83,8 @@ func domainOf(n client.NodeStatus, levels []string, level string) string {
 	return ""
 }
 
-// checkNode returns a node with the GPUs that one gang can use, and the reasons why its other GPUs are unusable.
-func checkNode(n client.NodeStatus) (node *check.Node, unusable []string) {
+// toCheckNode returns a node with the GPUs that one gang can use, and the reasons why its other GPUs are unusable.
+func toCheckNode(n client.NodeStatus) (node *check.Node, unusable []string) {
 	node = &check.Node{Name: n.Name, Fabric: n.Fabric, Domains: n.Domains, Plugin: n.Plugin, Model: mainModel(n.GPUs)}
 	for _, g := range n.GPUs {
 		switch {

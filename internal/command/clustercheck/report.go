@@ -13,8 +13,8 @@ import (
 // redact removes secrets from another program's message, so that it can go into the report.
 func redact(message string) string { return check.Redact(message, os.Environ()) }
 
-// checkInventory describes the nodes whether or not the check can run on them.
-func checkInventory(nodes []client.NodeStatus) []check.Host {
+// hostInventory describes the nodes whether or not the check can run on them.
+func hostInventory(nodes []client.NodeStatus) []check.Host {
 	var hosts []check.Host
 	for _, n := range nodes {
 		host := check.Host{

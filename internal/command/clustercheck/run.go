@@ -64,7 +64,7 @@ func (r *checkRun) prepare(ctx context.Context) error {
 		return err
 	}
 	nodes, skipped := nodesToCheck(selected, named)
-	r.inventory = checkInventory(selected)
+	r.inventory = hostInventory(selected)
 	r.plan = check.NewPlan(nodes, skipped)
 	for _, s := range skipped {
 		r.logf("Skipped on %s: %s", s.Node, s.Reason)
@@ -82,7 +82,7 @@ func (r *checkRun) runAll(ctx context.Context) error {
 		group, ctx := errgroup.WithContext(ctx)
 		group.SetLimit(maxConcurrentGangs)
 		for _, test := range tests {
-			group.Go(func() error { return r.run(ctx, test, "") })
+			group.Go(func() error { return r.runTest(ctx, test, "") })
 		}
 		if err := group.Wait(); err != nil {
 			return err
@@ -108,8 +108,9 @@ func describeTests(tests []check.Test) string {
 	return "Testing " + strings.Join(parts, "; ")
 }
 
-// run records one test, and after a save also the resume.
-func (r *checkRun) run(ctx context.Context, test check.Test, resumeFrom string) error {
+// runTest runs one test and records its outcome. After a save test has succeeded, it also runs the test that resumes
+// from the checkpoint.
+func (r *checkRun) runTest(ctx context.Context, test check.Test, resumeFrom string) error {
 	outcome, err := r.runGang(ctx, test, resumeFrom)
 	if err != nil {
 		return err
@@ -124,7 +125,7 @@ func (r *checkRun) run(ctx context.Context, test check.Test, resumeFrom string) 
 		return nil
 	}
 	test.Kind = check.ResumeTest
-	return r.run(ctx, test, outcome.Gang)
+	return r.runTest(ctx, test, outcome.Gang)
 }
 
 func (r *checkRun) request(test check.Test, resumeFrom string) client.GangRequest {
@@ -157,13 +158,13 @@ func (r *checkRun) runGang(ctx context.Context, test check.Test, resumeFrom stri
 	if err != nil {
 		return r.classifyRefusal(err)
 	}
-	g, failure, err := r.await(ctx, test, accepted.Gangs[0])
+	g, failure, err := r.awaitVerdict(ctx, test, accepted.Gangs[0])
 	if !g.State.Terminal() {
 		r.cancel(ctx, g.ID, err == nil && failure == nil)
 	}
 	outcome := check.Outcome{Gang: g.ID, Failure: failure}
 	if err == nil && g.State == client.Succeeded {
-		outcome.Result, outcome.Failure = r.result(ctx, g)
+		outcome.Result, outcome.Failure = r.downloadResult(ctx, g)
 	}
 	return outcome, cmp.Or(err, ctx.Err())
 }
@@ -188,8 +189,8 @@ func (r *checkRun) classifyRefusal(err error) (check.Outcome, error) {
 	return check.Outcome{}, fmt.Errorf("%w\nThe check's gangs have -tenant %s and -tier %s", err, r.tenant, r.tier)
 }
 
-// await polls a gang until its test has a verdict. The gang may still be active then.
-func (r *checkRun) await(ctx context.Context, test check.Test, g client.Gang) (client.Gang, *check.Failure, error) {
+// awaitVerdict polls a gang until its test has a verdict. The gang may still be active then.
+func (r *checkRun) awaitVerdict(ctx context.Context, test check.Test, g client.Gang) (client.Gang, *check.Failure, error) {
 	var waited checkWaits
 	var reported client.WaitCode
 	last := r.terminal.Now()
@@ -270,10 +271,10 @@ func (r *checkRun) cancel(ctx context.Context, id string, awaitEnd bool) {
 	}
 }
 
-// result downloads a gang's artifact, which tests the path from the node through the blob store to the agent.
-func (r *checkRun) result(ctx context.Context, g client.Gang) ([]byte, *check.Failure) {
+// downloadResult downloads a gang's artifact, which tests the path from the node through the blob store to the agent.
+func (r *checkRun) downloadResult(ctx context.Context, g client.Gang) ([]byte, *check.Failure) {
 	if g.Artifact == nil || g.Artifact.Bytes > maxCheckResult {
-		return nil, nil // not the check's program, which the plan reports
+		return nil, nil // the check's program did not write this; the plan reports the missing result
 	}
 	ctx, cancel := context.WithTimeout(ctx, checkStoreWait)
 	defer cancel()

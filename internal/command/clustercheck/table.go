@@ -41,7 +41,7 @@ func showCheck(t *terminal.Terminal, r check.Report) {
 		notes = append(notes, display.Clean(note))
 	}
 	t.Section("Notes", strings.Join(notes, "\n"))
-	t.Section("Findings", checkFindings(r.Findings))
+	t.Section("Findings", formatFindings(r.Findings))
 	if r.Passed {
 		fmt.Fprintf(t.Out, "\nPassed on %s.\n", display.Count(len(r.Nodes), "node"))
 	} else {
@@ -49,8 +49,8 @@ func showCheck(t *terminal.Terminal, r check.Report) {
 	}
 }
 
-// checkFindings prints a remedy once for consecutive findings that share it.
-func checkFindings(found []check.Finding) string {
+// formatFindings formats findings for the terminal. If consecutive findings share a remedy, the remedy appears only once.
+func formatFindings(found []check.Finding) string {
 	var lines []string
 	for i, f := range found {
 		lines = append(lines, display.Clean(fmt.Sprintf("%s: %s.", abbreviateNames(f.Nodes), strings.TrimSuffix(f.Problem, "."))))
@@ -61,7 +61,7 @@ func checkFindings(found []check.Finding) string {
 	return strings.Join(lines, "\n")
 }
 
-// statusCell makes bad verdicts stand out.
+// statusCell formats a status for a table. It uses uppercase for any status but OK, so that problems stand out.
 func statusCell(s check.Status) string {
 	if s == check.OK {
 		return string(s)

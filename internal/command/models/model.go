@@ -83,7 +83,7 @@ func (cmd *subcommand) run(ctx context.Context, t *terminal.Terminal, d cmdline.
 	}
 	response, err := act(ctx, c)
 	c.report("")
-	if _, is := err.(usageError); is {
+	if _, isUsageError := err.(usageError); isUsageError {
 		return cmdline.UsageError(t, "%v", err)
 	} else if err != nil {
 		return cmdline.Fail(ctx, t, err)

@@ -63,12 +63,12 @@ func (cmd *PushCommand) push(ctx context.Context, c *modelCall) (any, error) {
 	}
 	var last client.PushProgress
 	started := c.t.Now()
-	drawn := started
+	drawnAt := started
 	cmd.opts.Progress = func(p client.PushProgress) {
 		last = p
-		if c.t.Now().Sub(drawn) >= interval {
-			drawn = c.t.Now()
-			c.report(pushBar(p, drawn.Sub(started)))
+		if c.t.Now().Sub(drawnAt) >= interval {
+			drawnAt = c.t.Now()
+			c.report(pushBar(p, drawnAt.Sub(started)))
 		}
 	}
 	cmd.opts.Check = func(dir string, names []string) error {
@@ -107,9 +107,9 @@ func refuseModelCredentials(finder *credential.Finder, dir string, names, includ
 
 func pushBar(p client.PushProgress, elapsed time.Duration) string {
 	const width = 24
-	full := int(width * p.Done / p.Total)
+	filled := int(width * p.Done / p.Total)
 	rate := float64(p.Done) / elapsed.Seconds()
-	return fmt.Sprintf("[%s%s] %3d%%  %s of %s  %s/s  ETA %s", strings.Repeat("#", full), strings.Repeat(".", width-full),
+	return fmt.Sprintf("[%s%s] %3d%%  %s of %s  %s/s  ETA %s", strings.Repeat("#", filled), strings.Repeat(".", width-filled),
 		100*p.Done/p.Total, display.Bytes(p.Done), display.Bytes(p.Total), display.Bytes(int64(rate)),
 		display.Duration(time.Duration(float64(p.Total-p.Done)/rate)*time.Second))
 }

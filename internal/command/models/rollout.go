@@ -18,9 +18,9 @@ import (
 // PrefetchCommand implements "gangd model prefetch".
 type PrefetchCommand struct {
 	subcommand
-	nodes  cmdline.StringList
-	count  int
-	detach bool
+	nodes     cmdline.StringList
+	nodeCount int
+	detach    bool
 }
 
 // Describe returns the command's name and help text.
@@ -37,7 +37,7 @@ func (*PrefetchCommand) Describe() cmdline.Description {
 func (cmd *PrefetchCommand) Flags(t *terminal.Terminal, flags *flag.FlagSet) {
 	cmd.subcommand.Flags(t, flags)
 	flags.Var(&cmd.nodes, "node", "Download to the node with this `NAME` or ID. May be repeated.")
-	flags.IntVar(&cmd.count, "nodes", 0, "Download to `N` nodes. Default: all.")
+	flags.IntVar(&cmd.nodeCount, "nodes", 0, "Download to `N` nodes. Default: all.")
 	flags.BoolVar(&cmd.detach, "detach", false, "Do not wait for the downloads.")
 }
 
@@ -47,10 +47,10 @@ func (cmd *PrefetchCommand) Run(ctx context.Context, t *terminal.Terminal, args 
 }
 
 func (cmd *PrefetchCommand) prefetch(ctx context.Context, c *modelCall) (any, error) {
-	if len(cmd.nodes) > 0 && cmd.count != 0 {
+	if len(cmd.nodes) > 0 && cmd.nodeCount != 0 {
 		return nil, usageError("specify only one of -node and -nodes")
 	}
-	m, err := c.client.PrefetchModel(ctx, c.name, client.PrefetchRequest{Version: c.version, Nodes: cmd.nodes, Count: cmd.count})
+	m, err := c.client.PrefetchModel(ctx, c.name, client.PrefetchRequest{Version: c.version, Nodes: cmd.nodes, Count: cmd.nodeCount})
 	if err != nil || cmd.detach {
 		return m, err
 	}
@@ -66,6 +66,7 @@ func (cmd *PrefetchCommand) prefetch(ctx context.Context, c *modelCall) (any, er
 	})
 }
 
+// prefetchProgress describes unfinished downloads. Once all have ended it returns "", with an error if any has failed.
 func prefetchProgress(all []client.VersionCopy) (string, error) {
 	ready, failed := copiesIn(all, "ready"), copiesIn(all, "failed")
 	switch {
@@ -185,10 +186,10 @@ func (cmd *RollbackCommand) rollback(ctx context.Context, c *modelCall) (any, er
 	return c.client.RollBackModel(ctx, c.name)
 }
 
-// await polls a model, and shows the text that pending returns, until that text is empty.
-func (c *modelCall) await(ctx context.Context, m client.RegistryModel, pending func(client.RegistryModel) (string, error)) (client.RegistryModel, error) {
+// await polls a model, and shows the text that describeWait returns, until that text is empty.
+func (c *modelCall) await(ctx context.Context, m client.RegistryModel, describeWait func(client.RegistryModel) (string, error)) (client.RegistryModel, error) {
 	for {
-		text, err := pending(m)
+		text, err := describeWait(m)
 		if text == "" {
 			return m, err
 		}

@@ -16,7 +16,8 @@ import (
 
 const maxDownloadsShown = 20
 
-// report shows progress: in place on a terminal, otherwise as lines on stderr. An empty text clears it.
+// report shows progress. On a terminal it redraws one line, and an empty text clears that line. Otherwise it prints
+// each new text to standard error.
 func (c *modelCall) report(text string) {
 	switch {
 	case text == c.lastReport || c.asJSON:
@@ -91,7 +92,7 @@ func (c *modelCall) showModel(m client.RegistryModel) {
 
 func versionRole(m client.RegistryModel, v client.ModelVersion) string {
 	switch {
-	case strings.HasPrefix(m.Name, gang.TenantImagePrefix): // each gang selects its own
+	case strings.HasPrefix(m.Name, gang.TenantImagePrefix): // each gang selects its own version of a tenant's image
 		return ""
 	case v.Digest == m.Current:
 		return "current"
@@ -114,6 +115,7 @@ func rolloutText(r *client.Rollout) string {
 	return text
 }
 
+// copiesIn returns the copies of a version that are in the given state.
 func copiesIn(all []client.VersionCopy, state string) []client.VersionCopy {
 	return slices.DeleteFunc(slices.Clone(all), func(n client.VersionCopy) bool { return n.State != state })
 }

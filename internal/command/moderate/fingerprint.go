@@ -52,7 +52,7 @@ func (cmd *FingerprintCommand) Run(ctx context.Context, t *terminal.Terminal, ar
 func fingerprint(ctx context.Context, category, path string) (moderation.Known, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return moderation.Known{}, err // it names the file
+		return moderation.Known{}, err // the error already names the file
 	}
 	defer f.Close()
 	p, err := moderation.ReadNormalized(ctx, f)

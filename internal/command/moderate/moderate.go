@@ -98,7 +98,7 @@ func (cmd *Command) moderate(ctx context.Context, t *terminal.Terminal, reviewer
 		}
 		if result.Rejected {
 			code = exit.Refused
-			rejected = rejected + 1
+			rejected++
 		}
 		if cmd.asJSON {
 			err = json.NewEncoder(t.Out).Encode(result)

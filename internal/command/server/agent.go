@@ -66,24 +66,24 @@ func (cmd *AgentCommand) Run(ctx context.Context, t *terminal.Terminal, args []s
 
 // recordFlags holds the options that configure the scheduler's recording.
 type recordFlags struct {
-	path      string
-	mib, keep int
+	path              string
+	maxMiB, keepFiles int
 }
 
 func (r *recordFlags) declare(f *flag.FlagSet) {
 	f.StringVar(&r.path, "record", "", "Record scheduler events and decisions to `FILE` while this agent is the leader. The\n"+
 		"file rotates to FILE.1, FILE.2 and so on when it is full and when the agent becomes\n"+
 		"leader. Each file starts with a snapshot and can be replayed on its own.")
-	f.IntVar(&r.mib, "record-mib", 64, "Rotate the recording at this size in `MIB`, not counting the initial snapshot.")
-	f.IntVar(&r.keep, "record-keep", 4, "Keep `N` rotated recording files.")
+	f.IntVar(&r.maxMiB, "record-mib", 64, "Rotate the recording at this size in `MIB`, not counting the initial snapshot.")
+	f.IntVar(&r.keepFiles, "record-keep", 4, "Keep `N` rotated recording files.")
 }
 
 func (r *recordFlags) validate() error {
-	if r.mib < 1 || r.mib > 1<<20 {
-		return fmt.Errorf("invalid -record-mib %d: must be between 1 and %d", r.mib, 1<<20)
+	if r.maxMiB < 1 || r.maxMiB > 1<<20 {
+		return fmt.Errorf("invalid -record-mib %d: must be between 1 and %d", r.maxMiB, 1<<20)
 	}
-	if r.keep < 0 || r.keep > 1000 {
-		return fmt.Errorf("invalid -record-keep %d: must be between 0 and 1000", r.keep)
+	if r.keepFiles < 0 || r.keepFiles > 1000 {
+		return fmt.Errorf("invalid -record-keep %d: must be between 0 and 1000", r.keepFiles)
 	}
 	return nil
 }
@@ -93,7 +93,7 @@ func (r *recordFlags) recorder(log hclog.Logger) *replay.Writer {
 	if r.path == "" {
 		return nil
 	}
-	return replay.NewWriter(replay.Options{Path: r.path, MaxBytes: int64(r.mib) << 20, Keep: r.keep, Version: buildinfo.Version, Log: log.Named("record")})
+	return replay.NewWriter(replay.Options{Path: r.path, MaxBytes: int64(r.maxMiB) << 20, Keep: r.keepFiles, Version: buildinfo.Version, Log: log.Named("record")})
 }
 
 // runAgent loads the configuration, and serves until ctx ends. The end of ctx is not an error.

@@ -46,7 +46,7 @@ func (*DevCommand) Describe() cmdline.Description {
 // Flags declares the command's options.
 func (cmd *DevCommand) Flags(_ *terminal.Terminal, flags *flag.FlagSet) {
 	cmd.flags = flags
-	cmd.options.WeakIsolation = true // so that gangd run works on any kernel
+	cmd.options.WeakIsolation = true // lets gangd run work on any kernel
 	flags.IntVar(&cmd.options.Nodes, "nodes", devcluster.DefaultNodes, "Simulate `N` nodes with 8 GPUs each.")
 	flags.BoolVar(&cmd.options.RealGPUs, "real-gpus", false, "Start one node with this machine's NVIDIA GPUs, instead of simulated nodes. Each\nGPU comes with an equal part of 75% of the machine's CPU and memory.")
 	flags.IntVar(&cmd.options.Ports.Base, "base-port", devcluster.DefaultBasePort, "The first `PORT` of the cluster's range of 200. gangd listens on PORT+150.")

@@ -43,7 +43,7 @@ func warnAboutRealGPUs(t *terminal.Terminal, list gpulist.List) {
 	}
 }
 
-// showRealGPUCommands suggests gangs that fit the host.
+// showRealGPUCommands suggests commands whose gangs fit the host's GPUs.
 func showRealGPUCommands(t *terminal.Terminal, list gpulist.List) {
 	gpus := max(1, devcluster.WidestGang(list))
 	fmt.Fprintf(t.Out, `  gangd check

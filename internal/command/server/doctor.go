@@ -66,7 +66,7 @@ func (cmd *DoctorCommand) Run(ctx context.Context, t *terminal.Terminal, c *clie
 		showFindings(t, report.Findings)
 		showWarnings(t, report.Warnings)
 	}
-	return findingsCode(report.Findings)
+	return findingsExitCode(report.Findings)
 }
 
 func diagnose(ctx context.Context, c *client.Client, fix bool) (client.Report, error) {
@@ -119,7 +119,8 @@ func capitalize(text string) string {
 	return string(text[0]-'a'+'A') + text[1:]
 }
 
-func findingsCode(found []client.Finding) int {
+// findingsExitCode returns exit.OK only if every finding has been repaired.
+func findingsExitCode(found []client.Finding) int {
 	for _, f := range found {
 		if f.Repaired == "" {
 			return exit.Refused

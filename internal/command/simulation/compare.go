@@ -18,10 +18,10 @@ func showReports(t *terminal.Terminal, reports []report.Report) {
 	for _, r := range reports {
 		a := r.All
 		rows = append(rows, []string{
-			r.Policy, display.Percent(r.Utilization), display.Percent(r.Goodput), ratio(r.WorkPerGPUHour), display.NonZero(r.Preemptions),
-			seconds(a.Delay.Mean), seconds(a.Delay.P50), seconds(a.Delay.P99), ratio(a.Slowdown.Mean), seconds(a.Wait.Mean), seconds(a.Wait.P99),
-			deadlinesMissed(a), display.NonZero(a.Unfinished), display.NonZero(a.Failed), display.NonZero(a.Rejected), gpuSeconds(a.Lost), gpuSeconds(a.Loading),
-			fmt.Sprintf("%s (%s)", seconds(r.Widest.Wait), display.Count(r.Widest.GPUs, "GPU")), fmt.Sprintf("%.2fs", r.TookSeconds),
+			r.Policy, display.Percent(r.Utilization), display.Percent(r.Goodput), twoDecimals(r.WorkPerGPUHour), display.NonZero(r.Preemptions),
+			secondsText(a.Delay.Mean), secondsText(a.Delay.P50), secondsText(a.Delay.P99), twoDecimals(a.Slowdown.Mean), secondsText(a.Wait.Mean), secondsText(a.Wait.P99),
+			deadlinesMissed(a), display.NonZero(a.Unfinished), display.NonZero(a.Failed), display.NonZero(a.Rejected), gpuSecondsText(a.Lost), gpuSecondsText(a.Loading),
+			fmt.Sprintf("%s (%s)", secondsText(r.Widest.Wait), display.Count(r.Widest.GPUs, "GPU")), fmt.Sprintf("%.2fs", r.TookSeconds),
 		})
 	}
 	fmt.Fprintln(t.Out, display.Table(rows))
@@ -68,13 +68,14 @@ func legend(reports []report.Report) string {
 	return b.String()
 }
 
-// classRows returns a row for each class and policy, grouped by class.
-func classRows(reports []report.Report, of func(report.Report) []report.Row) [][]string {
+// classRows returns a row for each class of gangs and each policy, grouped by class. rowsOf selects the classes, such
+// as tiers or sizes.
+func classRows(reports []report.Report, rowsOf func(report.Report) []report.Row) [][]string {
 	rows := [][]string{{"Class", "Gangs", "Policy", "Delay mean", "p50", "p99", "Slowdown", "Wait mean", "p50", "p99",
 		"Deadlines missed", "Unfinished", "Failed", "Rejected", "Lost", "Loading"}}
-	for i := range of(reports[0]) {
+	for i := range rowsOf(reports[0]) {
 		for n, r := range reports {
-			c := of(r)[i]
+			c := rowsOf(r)[i]
 			name := c.Class
 			gangs := fmt.Sprint(c.Gangs)
 			if n > 0 {
@@ -82,9 +83,9 @@ func classRows(reports []report.Report, of func(report.Report) []report.Row) [][
 				gangs = ""
 			}
 			row := []string{
-				name, gangs, r.Policy, seconds(c.Delay.Mean), seconds(c.Delay.P50), seconds(c.Delay.P99), ratio(c.Slowdown.Mean),
-				seconds(c.Wait.Mean), seconds(c.Wait.P50), seconds(c.Wait.P99),
-				deadlinesMissed(c), display.NonZero(c.Unfinished), display.NonZero(c.Failed), display.NonZero(c.Rejected), gpuSeconds(c.Lost), gpuSeconds(c.Loading),
+				name, gangs, r.Policy, secondsText(c.Delay.Mean), secondsText(c.Delay.P50), secondsText(c.Delay.P99), twoDecimals(c.Slowdown.Mean),
+				secondsText(c.Wait.Mean), secondsText(c.Wait.P50), secondsText(c.Wait.P99),
+				deadlinesMissed(c), display.NonZero(c.Unfinished), display.NonZero(c.Failed), display.NonZero(c.Rejected), gpuSecondsText(c.Lost), gpuSecondsText(c.Loading),
 			}
 			if c.Gangs == 0 {
 				clear(row[3:10]) // statistics are meaningless without gangs
@@ -98,8 +99,8 @@ func classRows(reports []report.Report, of func(report.Report) []report.Row) [][
 // startRows lists warm starts and time to first step by tier and policy.
 func startRows(reports []report.Report) [][]string {
 	rows := [][]string{{"Tier", "Policy", "Starts", "Warm", "First step mean", "p50", "p99", "Target met"}}
-	wakes := slices.ContainsFunc(reports, func(r report.Report) bool { return r.All.Wakes > 0 })
-	if wakes {
+	hasWakes := slices.ContainsFunc(reports, func(r report.Report) bool { return r.All.Wakes > 0 })
+	if hasWakes {
 		rows[0] = slices.Insert(rows[0], 4, "Woken")
 	}
 	for i := range reports[0].ByTier {
@@ -112,10 +113,10 @@ func startRows(reports []report.Report) [][]string {
 				c.Class = ""
 			}
 			row := []string{
-				c.Class, r.Policy, fmt.Sprint(c.Starts), display.Percent(c.WarmShare), seconds(c.FirstStep.Mean), seconds(c.FirstStep.P50), seconds(c.FirstStep.P99),
+				c.Class, r.Policy, fmt.Sprint(c.Starts), display.Percent(c.WarmShare), secondsText(c.FirstStep.Mean), secondsText(c.FirstStep.P50), secondsText(c.FirstStep.P99),
 				targetMet(c),
 			}
-			if wakes {
+			if hasWakes {
 				row = slices.Insert(row, 4, display.Percent(float64(c.Wakes)/float64(max(c.Starts, 1))))
 			}
 			rows = append(rows, row)
@@ -138,8 +139,8 @@ func targetMet(r report.Row) string {
 	return display.Percent(*r.TargetMet)
 }
 
-func seconds(s float64) string { return display.Duration(time.Duration(s * float64(time.Second))) }
+func secondsText(s float64) string { return display.Duration(time.Duration(s * float64(time.Second))) }
 
-func ratio(r float64) string { return fmt.Sprintf("%.2f", r) }
+func twoDecimals(r float64) string { return fmt.Sprintf("%.2f", r) }
 
-func gpuSeconds(s float64) string { return display.GPUTime(int64(s * 1000)) }
+func gpuSecondsText(s float64) string { return display.GPUTime(int64(s * 1000)) }

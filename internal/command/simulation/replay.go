@@ -27,14 +27,14 @@ import (
 
 // replayFlags holds the options of "gangd sim" that concern recordings.
 type replayFlags struct {
-	record, replay, at, explain string
-	all                         *flag.FlagSet
+	recordPath, replayPath, at, explain string
+	flagSet                             *flag.FlagSet
 }
 
 func (r *replayFlags) declare(f *flag.FlagSet) {
-	r.all = f
-	f.StringVar(&r.record, "record", "", "Record scheduler events and decisions to `FILE`.")
-	f.StringVar(&r.replay, "replay", "", "Replay the recording in `FILE`, written by gangd agent -record, and compare each\n"+
+	r.flagSet = f
+	f.StringVar(&r.recordPath, "record", "", "Record scheduler events and decisions to `FILE`.")
+	f.StringVar(&r.replayPath, "replay", "", "Replay the recording in `FILE`, written by gangd agent -record, and compare each\n"+
 		"decision with the recorded one. A recording made under earlier scheduling rules is\n"+
 		"shown as recorded, with the first difference. Use - for standard input.")
 	f.StringVar(&r.at, "at", "", "With -replay, stop at `MOMENT` and list the running and pending gangs. Accepts an\n"+
@@ -44,17 +44,17 @@ func (r *replayFlags) declare(f *flag.FlagSet) {
 }
 
 // validate returns an error if the options are invalid or conflict with each other.
-func (r *replayFlags) validate(p *Options, files int) error {
+func (r *replayFlags) validate(opts *Options, files int) error {
 	switch {
-	case r.replay == "" && (r.at != "" || r.explain != ""):
+	case r.replayPath == "" && (r.at != "" || r.explain != ""):
 		return fmt.Errorf("-at and -explain require -replay")
-	case r.replay != "" && files > 0:
+	case r.replayPath != "" && files > 0:
 		return fmt.Errorf("-replay cannot be used with a scenario file")
-	case r.replay != "" && r.simulationFlag() != "":
+	case r.replayPath != "" && r.simulationFlag() != "":
 		return fmt.Errorf("-replay cannot be used with -%s", r.simulationFlag())
-	case r.explain != "" && p.asJSON:
+	case r.explain != "" && opts.asJSON:
 		return fmt.Errorf("-explain cannot be used with -json")
-	case r.record != "" && p.compare:
+	case r.recordPath != "" && opts.compare:
 		return fmt.Errorf("-record cannot be used with -compare")
 	}
 	_, err := r.stopPoint()
@@ -63,7 +63,7 @@ func (r *replayFlags) validate(p *Options, files int) error {
 
 // simulationFlag returns the name of a given option that applies only to simulations, or "".
 func (r *replayFlags) simulationFlag() (name string) {
-	r.all.Visit(func(f *flag.Flag) {
+	r.flagSet.Visit(func(f *flag.Flag) {
 		switch f.Name {
 		case "replay", "at", "explain", "json":
 		default:
@@ -76,17 +76,17 @@ func (r *replayFlags) simulationFlag() (name string) {
 // stopPoint is the value of -at: an event number, a time, or an offset from the start of the recording. The zero value
 // replays everything.
 type stopPoint struct {
-	n     uint64
-	at    time.Time
-	after *time.Duration
+	eventNumber uint64
+	at          time.Time
+	offset      *time.Duration
 }
 
 // resolveOffset converts an offset to a time, once the start of the recording is known. The snapshot of a simulation or
 // of a newly started agent has no time, so the first event supplies it.
-func (m *stopPoint) resolveOffset(at time.Time) {
-	if m.after != nil && !at.IsZero() {
-		m.at = at.Add(*m.after)
-		m.after = nil
+func (p *stopPoint) resolveOffset(at time.Time) {
+	if p.offset != nil && !at.IsZero() {
+		p.at = at.Add(*p.offset)
+		p.offset = nil
 	}
 }
 
@@ -95,10 +95,10 @@ func (r *replayFlags) stopPoint() (stopPoint, error) {
 		return stopPoint{}, nil
 	}
 	if n, err := strconv.ParseUint(r.at, 10, 64); err == nil && n > 0 {
-		return stopPoint{n: n}, nil
+		return stopPoint{eventNumber: n}, nil
 	}
 	if after, err := timespan.Parse(r.at); err == nil && after >= 0 {
-		return stopPoint{after: &after}, nil
+		return stopPoint{offset: &after}, nil
 	}
 	at, err := time.Parse(time.RFC3339Nano, r.at)
 	if err != nil {
@@ -107,27 +107,27 @@ func (r *replayFlags) stopPoint() (stopPoint, error) {
 	return stopPoint{at: at}, nil
 }
 
-// isPassed reports whether a step comes after the stop point.
-func (m stopPoint) isPassed(s replay.Step) bool {
-	return m.n > 0 && s.N > m.n || !m.at.IsZero() && s.At.After(m.at)
+// precedes reports whether the stop point comes before a step.
+func (p stopPoint) precedes(s replay.Step) bool {
+	return p.eventNumber > 0 && s.N > p.eventNumber || !p.at.IsZero() && s.At.After(p.at)
 }
 
 // runReplay replays a recording through the scheduler, and returns the exit code.
-func runReplay(ctx context.Context, t *terminal.Terminal, o *replayFlags, asJSON bool) int {
-	until, err := o.stopPoint()
+func runReplay(ctx context.Context, t *terminal.Terminal, flags *replayFlags, asJSON bool) int {
+	until, err := flags.stopPoint()
 	if err != nil {
 		return cmdline.UsageError(t, "%v", err)
 	}
 	in := t.In
-	if o.replay != "-" {
-		f, err := os.Open(o.replay)
+	if flags.replayPath != "-" {
+		f, err := os.Open(flags.replayPath)
 		if err != nil {
 			return cmdline.Fail(ctx, t, fmt.Errorf("%w: %w", replay.ErrUnreadable, err))
 		}
 		defer f.Close()
 		in = f
 	}
-	name := cmdline.FileName(o.replay)
+	name := cmdline.FileName(flags.replayPath)
 	r, err := replay.NewReader(in)
 	if err == nil && !until.at.IsZero() && until.at.Before(r.Head.Snapshot.Now) {
 		err = fmt.Errorf("-at is before the start of the recording (%s); earlier events may be in %s.1", r.Head.Snapshot.Now.UTC().Format(time.RFC3339Nano), name)
@@ -135,25 +135,25 @@ func runReplay(ctx context.Context, t *terminal.Terminal, o *replayFlags, asJSON
 	if err != nil {
 		return cmdline.Fail(ctx, t, fmt.Errorf("%s: %w", name, err))
 	}
-	r.Last = until.n
+	r.Last = until.eventNumber
 	until.resolveOffset(r.Head.Snapshot.Now)
 	out := bufio.NewWriter(t.Out)
-	log := &replayLog{out: out, only: o.explain, histories: make(map[gang.ID][][]string), quiet: !asJSON && (o.at != "" || o.explain != ""), asJSON: asJSON, names: make(map[string]string)}
+	log := &replayLog{out: out, explainID: flags.explain, histories: make(map[gang.ID][][]string), quiet: !asJSON && (flags.at != "" || flags.explain != ""), asJSON: asJSON, nodeNames: make(map[string]string)}
 	for _, n := range r.Head.Snapshot.Cluster.Nodes {
 		log.recordName(n.Spec)
 	}
 	engine, err := r.Replay(func(s replay.Step) (bool, error) {
 		until.resolveOffset(s.At)
-		if until.isPassed(s) {
+		if until.precedes(s) {
 			log.until = until.at
 			return false, nil
 		}
 		return true, cmp.Or(log.addStep(s, r.Text()), ctx.Err())
 	})
-	if flushed := out.Flush(); err == nil {
-		err = flushed
+	if flushErr := out.Flush(); err == nil {
+		err = flushErr
 	}
-	if err == nil && log.last.N < until.n {
+	if err == nil && log.last.N < until.eventNumber {
 		err = fmt.Errorf("-at is after the last event of the recording (%d)", log.last.N)
 	}
 	if err != nil {
@@ -167,16 +167,16 @@ func runReplay(ctx context.Context, t *terminal.Terminal, o *replayFlags, asJSON
 
 // withHint adds advice to an error from a replay.
 func withHint(err error, r *replay.Reader, log *replayLog) error {
-	var other *replay.DifferenceError
+	var difference *replay.DifferenceError
 	var contradiction *replay.ContradictionError
-	intact := log.last.N
+	lastIntact := log.last.N
 	if errors.As(err, &contradiction) {
-		intact = contradiction.N - 1
+		lastIntact = contradiction.N - 1
 	}
 	switch {
-	case errors.Is(err, replay.ErrUnreadable) && intact > 0:
-		return fmt.Errorf("%w; use -at %d to replay the intact part", err, intact)
-	case errors.As(err, &other) && r.Head.Version != buildinfo.Version:
+	case errors.Is(err, replay.ErrUnreadable) && lastIntact > 0:
+		return fmt.Errorf("%w; use -at %d to replay the intact part", err, lastIntact)
+	case errors.As(err, &difference) && r.Head.Version != buildinfo.Version:
 		return fmt.Errorf("%w\nThe recording is from gangd %s and this is gangd %s; replay it with the version that recorded it", err, r.Head.Version, buildinfo.Version)
 	}
 	return err
@@ -184,29 +184,29 @@ func withHint(err error, r *replay.Reader, log *replayLog) error {
 
 // printReplayResult prints the state at the end of a replay, and whether the decisions matched.
 func printReplayResult(t *terminal.Terminal, e *scheduler.Engine, r *replay.Reader, log *replayLog) int {
-	then := *t
-	then.Now = func() time.Time { return log.currentTime(r.Head.Snapshot.Now) }
+	atStop := *t
+	atStop.Now = func() time.Time { return log.currentTime(r.Head.Snapshot.Now) }
 	switch {
-	case log.only != "":
+	case log.explainID != "":
 		id, err := log.resolve(e.Snapshot())
 		if err != nil {
 			fmt.Fprintf(t.Err, "Error: %v\n", err)
 			return exit.Refused
 		}
-		explainReplayed(&then, e, id, log.histories[id])
+		explainReplayed(&atStop, e, id, log.histories[id])
 	case log.quiet:
-		showReplayedQueue(&then, e)
+		showReplayedQueue(&atStop, e)
 	}
 	switch {
 	case log.last.N == 0:
 		fmt.Fprintf(t.Out, "\nThis is the initial snapshot recorded by gangd %s; no events were replayed.\n", r.Head.Version)
 	case r.Head.Earlier():
 		fmt.Fprintf(t.Out, "\nReplayed %d events up to %s, following the %d decisions that gangd %s recorded under earlier scheduling rules (revision %d, now %d).\n",
-			log.last.N, log.last.At.UTC().Format(replayTime), log.decisions, r.Head.Version, r.Head.Revision, replay.Revision)
+			log.last.N, log.last.At.UTC().Format(replayTimeLayout), log.decisions, r.Head.Version, r.Head.Revision, replay.Revision)
 		showDivergence(t, r.Divergence, log)
 	default:
 		fmt.Fprintf(t.Out, "\nReplayed %d events up to %s. All %d decisions match the recording from gangd %s.\n",
-			log.last.N, log.last.At.UTC().Format(replayTime), log.decisions, r.Head.Version)
+			log.last.N, log.last.At.UTC().Format(replayTimeLayout), log.decisions, r.Head.Version)
 	}
 	if r.CutOff {
 		fmt.Fprintln(t.Out, "The last line of the recording is truncated and was ignored.")
@@ -214,7 +214,7 @@ func printReplayResult(t *terminal.Terminal, e *scheduler.Engine, r *replay.Read
 	return exit.OK
 }
 
-const replayTime = "2006-01-02 15:04:05.000 UTC"
+const replayTimeLayout = "2006-01-02 15:04:05.000 UTC"
 
 // showDivergence prints the first decision in which the current rules differ from the recording's rules.
 func showDivergence(t *terminal.Terminal, d *replay.Divergence, log *replayLog) {
@@ -222,7 +222,7 @@ func showDivergence(t *terminal.Terminal, d *replay.Divergence, log *replayLog) 
 		fmt.Fprintln(t.Out, "The current rules agree with every start and stop in these events.")
 		return
 	}
-	fmt.Fprintf(t.Out, "The current rules first decide differently at event %d, at %s:\n", d.N, d.At.UTC().Format(replayTime))
+	fmt.Fprintf(t.Out, "The current rules first decide differently at event %d, at %s:\n", d.N, d.At.UTC().Format(replayTimeLayout))
 	show := func(side string, decisions []scheduler.Decision) {
 		if len(decisions) == 0 {
 			fmt.Fprintf(t.Out, "  %-9s no such decision\n", side)
@@ -249,20 +249,20 @@ func showReplayedQueue(t *terminal.Terminal, e *scheduler.Engine) {
 	runs := [][]string{{"Running", "Tier", "Tenant", "GPUs", "Attempt", "Started", "Expected end"}}
 	for _, r := range s.Runs[:min(len(s.Runs), maxShown)] {
 		_, ends, _ := e.ExpectedTimes(r.ID, t.Now())
-		stops := t.FutureTime(atMillis(ends))
+		endText := t.FutureTime(unixMillisOrZero(ends))
 		if r.Stop != nil && r.Stop.Cause != "" {
-			stops = string(r.Stop.Cause)
+			endText = string(r.Stop.Cause)
 		} else if r.Stop != nil {
-			stops = "ending"
+			endText = "ending"
 		}
-		runs = append(runs, []string{string(r.ID), r.Spec.Tier, r.Spec.Tenant, fmt.Sprint(r.Place.GPUs()), fmt.Sprint(r.Attempt), t.PastTime(atMillis(r.Began)), stops})
+		runs = append(runs, []string{string(r.ID), r.Spec.Tier, r.Spec.Tenant, fmt.Sprint(r.Place.GPUs()), fmt.Sprint(r.Attempt), t.PastTime(unixMillisOrZero(r.Began)), endText})
 	}
 	waits := [][]string{{"Pending", "Tier", "Tenant", "GPUs", "Position", "Code", "Expected start", "Reason"}}
 	for _, w := range s.Waiting[:min(len(s.Waiting), maxShown)] {
-		code, reason, place, _ := reasons.Explain(w.Gang.ID)
+		code, reason, position, _ := reasons.Explain(w.Gang.ID)
 		starts, _, _ := e.ExpectedTimes(w.Gang.ID, t.Now())
 		waits = append(waits, []string{
-			string(w.Gang.ID), w.Gang.Spec.Tier, w.Gang.Spec.Tenant, fmt.Sprint(w.Gang.Spec.GPUs), fmt.Sprint(place), string(code), t.FutureTime(atMillis(starts)), reason,
+			string(w.Gang.ID), w.Gang.Spec.Tier, w.Gang.Spec.Tenant, fmt.Sprint(w.Gang.Spec.GPUs), fmt.Sprint(position), string(code), t.FutureTime(unixMillisOrZero(starts)), reason,
 		})
 	}
 	for _, rows := range [][][]string{runs, waits} {
@@ -277,7 +277,8 @@ func showReplayedQueue(t *terminal.Terminal, e *scheduler.Engine) {
 	fmt.Fprintln(t.Out, ".")
 }
 
-func atMillis(at time.Time) int64 {
+// unixMillisOrZero converts a time to an API timestamp, and the zero time to 0.
+func unixMillisOrZero(at time.Time) int64 {
 	if at.IsZero() {
 		return 0
 	}
@@ -286,26 +287,26 @@ func atMillis(at time.Time) int64 {
 
 // explainReplayed prints what "gangd explain" would have printed, and the gang's history.
 func explainReplayed(t *terminal.Terminal, e *scheduler.Engine, id gang.ID, history [][]string) {
-	x := e.Explainer(t.Now())
-	o := ganginfo.Explanation{Status: ganginfo.Status{Record: gang.Record{ID: id, State: gang.Running}}}
-	reason, place, waits := x.Reason(id)
+	explainer := e.Explainer(t.Now())
+	explanation := ganginfo.Explanation{Status: ganginfo.Status{Record: gang.Record{ID: id, State: gang.Running}}}
+	reason, position, isPending := explainer.Reason(id)
 	starts, ends, protected := e.ExpectedTimes(id, t.Now())
 	switch {
-	case waits:
-		o.State = gang.Queued
-		o.Position = place
-		o.SetWait(&reason)
-		o.Ahead, o.Waiting = x.Ahead(id, ganginfo.MaxAhead)
-		o.Starts = atMillis(starts)
+	case isPending:
+		explanation.State = gang.Queued
+		explanation.Position = position
+		explanation.SetWait(&reason)
+		explanation.Ahead, explanation.Waiting = explainer.Ahead(id, ganginfo.MaxAhead)
+		explanation.Starts = unixMillisOrZero(starts)
 	case !ends.IsZero():
-		o.Ends = atMillis(ends)
-		o.Protected = atMillis(protected)
+		explanation.Ends = unixMillisOrZero(ends)
+		explanation.Protected = unixMillisOrZero(protected)
 	default:
 		fmt.Fprintf(t.Out, "%s is not pending or running\n", id)
 		t.Section("History", display.Table(history))
 		return
 	}
-	view.ShowExplanation(t, api.ExplanationView(o))
+	view.ShowExplanation(t, api.ExplanationView(explanation))
 	if len(history) > 1 {
 		t.Section("History", display.Table(history))
 	}

@@ -21,15 +21,15 @@ import (
 // replayLog prints a recording as a readable log: each event and, indented below it, the scheduler's decisions.
 type replayLog struct {
 	out           io.Writer
-	asJSON        bool // prints the recording's own lines instead
-	quiet         bool // prints nothing
+	asJSON        bool // if set, the recording's own lines are printed instead
+	quiet         bool // if set, nothing is printed
 	printedHeader bool
-	// only is the ID or ID prefix from -explain. histories holds the log rows of each gang that matches it.
-	only      string
+	// explainID is the ID or ID prefix from -explain. histories holds the log rows of each gang that matches it.
+	explainID string
 	histories map[gang.ID][][]string
 
-	// names maps node IDs to names.
-	names     map[string]string
+	// nodeNames maps node IDs to names.
+	nodeNames map[string]string
 	last      replay.Step
 	decisions int
 	// until is the time at which -at stopped the replay, if that was between two events.
@@ -59,7 +59,7 @@ func (l *replayLog) addStep(s replay.Step, text []byte) error {
 		return err
 	}
 	if s.Refused != "" {
-		if err := l.line(s.At, "", "  refused", s.Refused); err != nil {
+		if err := l.addLine(s.At, "", "  refused", s.Refused); err != nil {
 			return err
 		}
 	}
@@ -71,7 +71,8 @@ func (l *replayLog) addStep(s replay.Step, text []byte) error {
 	return nil
 }
 
-func (l *replayLog) line(at time.Time, id gang.ID, event, text string) error {
+// addLine prints one line of the log, and adds it to the gang's history if -explain selects the gang.
+func (l *replayLog) addLine(at time.Time, id gang.ID, event, text string) error {
 	event = strings.ReplaceAll(event, "_", " ")
 	when := at.UTC().Format("01-02 15:04:05.000")
 	number := fmt.Sprint(l.last.N)
@@ -95,7 +96,7 @@ func (l *replayLog) line(at time.Time, id gang.ID, event, text string) error {
 
 // matches reports whether a gang matches the ID or ID prefix from -explain.
 func (l *replayLog) matches(id gang.ID) bool {
-	return l.only != "" && id != "" && strings.HasPrefix(string(id), l.only)
+	return l.explainID != "" && id != "" && strings.HasPrefix(string(id), l.explainID)
 }
 
 // resolve returns the gang that -explain selects. As in an agent, a prefix with several matches selects the only
@@ -105,11 +106,11 @@ func (l *replayLog) resolve(s scheduler.Snapshot) (gang.ID, error) {
 	for id := range l.histories {
 		found[id] = "inactive"
 	}
-	var live []gang.ID
+	var active []gang.ID
 	addActive := func(id gang.ID, state string) {
 		if l.matches(id) {
 			found[id] = state
-			live = append(live, id)
+			active = append(active, id)
 		}
 	}
 	for _, w := range s.Waiting {
@@ -119,17 +120,17 @@ func (l *replayLog) resolve(s scheduler.Snapshot) (gang.ID, error) {
 		addActive(r.ID, "running")
 	}
 	ids := slices.Sorted(maps.Keys(found))
-	switch _, whole := found[gang.ID(l.only)]; {
-	case whole:
-		return gang.ID(l.only), nil
+	switch _, isFullID := found[gang.ID(l.explainID)]; {
+	case isFullID:
+		return gang.ID(l.explainID), nil
 	case len(ids) == 0:
-		return "", fmt.Errorf("gang %s does not appear in the recording up to this point", l.only)
+		return "", fmt.Errorf("gang %s does not appear in the recording up to this point", l.explainID)
 	case len(ids) == 1:
 		return ids[0], nil
-	case len(live) == 1:
-		return live[0], nil
+	case len(active) == 1:
+		return active[0], nil
 	}
-	ambiguous := &lookup.AmbiguousError{Noun: "gangs", Prefix: l.only, Total: len(ids)}
+	ambiguous := &lookup.AmbiguousError{Noun: "gangs", Prefix: l.explainID, Total: len(ids)}
 	for _, id := range ids[:min(len(ids), lookup.MaxCandidates)] {
 		ambiguous.Candidates = append(ambiguous.Candidates, fmt.Sprintf("%s  %s", id, found[id]))
 	}
@@ -151,23 +152,23 @@ func (l *replayLog) printEvent(s replay.Step, ev scheduler.Event) error {
 			return nil // omit the many ticks that change nothing
 		}
 	case scheduler.Reorder:
-		line := slices.SortedFunc(slices.Values(ev), func(a, b scheduler.Place) int { return cmp.Compare(a.Seq, b.Seq) })
-		for i, place := range line {
-			if err := l.line(s.At, place.ID, "reorder", fmt.Sprintf("to position %d of %d reordered gangs", i+1, len(line))); err != nil {
+		reordered := slices.SortedFunc(slices.Values(ev), func(a, b scheduler.Place) int { return cmp.Compare(a.Seq, b.Seq) })
+		for i, place := range reordered {
+			if err := l.addLine(s.At, place.ID, "reorder", fmt.Sprintf("to position %d of %d reordered gangs", i+1, len(reordered))); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
 	id, text := l.eventText(ev)
-	return l.line(s.At, id, replay.Kind(ev), text)
+	return l.addLine(s.At, id, replay.Kind(ev), text)
 }
 
 // printEvents prints a batch of events. It combines consecutive releases of one attempt into a single line.
 func (l *replayLog) printEvents(s replay.Step, all []scheduler.Event) error {
 	for i := 0; i < len(all); i++ {
-		first, is := all[i].(scheduler.Release)
-		if !is {
+		first, isRelease := all[i].(scheduler.Release)
+		if !isRelease {
 			if err := l.printEvent(s, all[i]); err != nil {
 				return err
 			}
@@ -175,13 +176,13 @@ func (l *replayLog) printEvents(s replay.Step, all []scheduler.Event) error {
 		}
 		members := []int{first.Seat.Member}
 		for ; i+1 < len(all); i++ {
-			next, is := all[i+1].(scheduler.Release)
-			if !is || next.Seat.ID != first.Seat.ID || next.Seat.Attempt != first.Seat.Attempt {
+			next, isRelease := all[i+1].(scheduler.Release)
+			if !isRelease || next.Seat.ID != first.Seat.ID || next.Seat.Attempt != first.Seat.Attempt {
 				break
 			}
 			members = append(members, next.Seat.Member)
 		}
-		if err := l.line(s.At, first.Seat.ID, replay.Kind(first), releaseText(first.Seat.Attempt, members)); err != nil {
+		if err := l.addLine(s.At, first.Seat.ID, replay.Kind(first), releaseText(first.Seat.Attempt, members)); err != nil {
 			return err
 		}
 	}
@@ -309,13 +310,13 @@ func (l *replayLog) placedText(attempt int, p gang.Placement) string {
 // recordName remembers the name of a node.
 func (l *replayLog) recordName(n cluster.Spec) {
 	if n.Name != "" {
-		l.names[n.ID] = n.Name
+		l.nodeNames[n.ID] = n.Name
 	}
 }
 
 // nameOf returns the name of a node, or its short ID if the name is unknown.
 func (l *replayLog) nameOf(id string) string {
-	if name := l.names[id]; name != "" {
+	if name := l.nodeNames[id]; name != "" {
 		return name
 	}
 	return display.ShortID(id)
@@ -336,11 +337,11 @@ const maxGangsShown = 4
 // printDecision prints a decision.
 func (l *replayLog) printDecision(at time.Time, d scheduler.Decision) error {
 	kind := "  " + replay.Kind(d)
-	if wait, is := d.(scheduler.Wait); is {
+	if wait, isWait := d.(scheduler.Wait); isWait {
 		return l.printWait(at, kind, wait)
 	}
 	id, text := l.decisionText(d)
-	return l.line(at, id, kind, text)
+	return l.addLine(at, id, kind, text)
 }
 
 // decisionText describes a decision about a single gang.
@@ -388,12 +389,12 @@ func (l *replayLog) printWait(at time.Time, kind string, d scheduler.Wait) error
 		if i >= maxGangsShown && !l.matches(id) {
 			continue
 		}
-		if err := l.line(at, id, kind, text); err != nil {
+		if err := l.addLine(at, id, kind, text); err != nil {
 			return err
 		}
 	}
 	if more := len(d.IDs) - maxGangsShown; more > 0 {
-		return l.line(at, "", kind, fmt.Sprintf("%s, %d more", text, more))
+		return l.addLine(at, "", kind, fmt.Sprintf("%s, %d more", text, more))
 	}
 	return nil
 }

@@ -48,7 +48,7 @@ func (cmd *SimCommand) Run(ctx context.Context, t *terminal.Terminal, args []str
 	if err := cmd.replay.validate(&cmd.options, len(args)); err != nil {
 		return cmdline.UsageError(t, "%v", err)
 	}
-	if cmd.replay.replay != "" {
+	if cmd.replay.replayPath != "" {
 		return runReplay(ctx, t, &cmd.replay, cmd.options.asJSON)
 	}
 	if len(args) != 1 {
@@ -57,7 +57,7 @@ func (cmd *SimCommand) Run(ctx context.Context, t *terminal.Terminal, args []str
 	if err := cmd.options.validate(); err != nil {
 		return cmdline.UsageError(t, "%v", err)
 	}
-	return simulate(ctx, t, args[0], &cmd.options, cmd.replay.record)
+	return simulate(ctx, t, args[0], &cmd.options, cmd.replay.recordPath)
 }
 
 func simulate(ctx context.Context, t *terminal.Terminal, path string, o *Options, record string) int {
@@ -77,19 +77,19 @@ func simulate(ctx context.Context, t *terminal.Terminal, path string, o *Options
 		return cmdline.UsageError(t, "sim cannot chart pools: use gangd trace -html")
 	}
 	o.failures.AddTo(scenario)
-	p := simulator{Options: o, scenario: scenario, estimator: func() sim.Estimator { return nil }, now: t.Now, title: filepath.Base(path), record: record}
+	s := simulator{Options: o, scenario: scenario, newEstimator: func() sim.Estimator { return nil }, now: t.Now, title: filepath.Base(path), recordPath: record}
 	if o.compare {
-		return printReports(ctx, t, &p)
+		return printReports(ctx, t, &s)
 	}
 	out := bufio.NewWriter(t.Out)
-	p.reasons = true
-	p.observer = newSimLog(out, scenario).printRecord
+	s.withReasons = true
+	s.observer = newSimLog(out, scenario).printRecord
 	if o.asJSON {
-		p.observer = sim.WriteJSON(out)
+		s.observer = sim.WriteJSON(out)
 	}
-	_, err = p.run(ctx)
-	if flushed := out.Flush(); err == nil {
-		err = flushed
+	_, err = s.run(ctx)
+	if flushErr := out.Flush(); err == nil {
+		err = flushErr
 	}
 	if err != nil {
 		return cmdline.Fail(ctx, t, err)
@@ -98,12 +98,12 @@ func simulate(ctx context.Context, t *terminal.Terminal, path string, o *Options
 }
 
 // printReports runs the simulations, prints their reports, and returns the exit code.
-func printReports(ctx context.Context, t *terminal.Terminal, p *simulator) int {
-	reports, err := p.run(ctx)
+func printReports(ctx context.Context, t *terminal.Terminal, s *simulator) int {
+	reports, err := s.run(ctx)
 	if err != nil {
 		return cmdline.Fail(ctx, t, err)
 	}
-	if p.asJSON {
+	if s.asJSON {
 		return t.PrintJSON(reports)
 	}
 	showReports(t, reports)

@@ -19,8 +19,8 @@ import (
 // simLog prints a simulation as a readable log, and its summary as tables.
 type simLog struct {
 	out io.Writer
-	// width is the length of the longest gang name.
-	width         int
+	// nameWidth is the length of the longest gang name.
+	nameWidth     int
 	tiers         []string
 	printedHeader bool
 	// nodeEvents holds the node and GPU events that have not been printed yet, in time order.
@@ -28,9 +28,9 @@ type simLog struct {
 }
 
 func newSimLog(out io.Writer, s *config.Scenario) *simLog {
-	l := &simLog{out: out, width: len("Gang")}
+	l := &simLog{out: out, nameWidth: len("Gang")}
 	for _, g := range s.Gangs {
-		l.width = max(l.width, len(g.ID))
+		l.nameWidth = max(l.nameWidth, len(g.ID))
 	}
 	for _, t := range s.Rules.Tiers {
 		l.tiers = append(l.tiers, t.Name)
@@ -43,30 +43,30 @@ func newSimLog(out io.Writer, s *config.Scenario) *simLog {
 func (l *simLog) printRecord(r sim.Record) error {
 	if !l.printedHeader {
 		l.printedHeader = true
-		if err := l.line("Time", "Gang", "Event", "Detail"); err != nil {
+		if err := l.printLine("Time", "Gang", "Event", "Detail"); err != nil {
 			return err
 		}
 	}
 	for ; len(l.nodeEvents) > 0 && l.nodeEvents[0].At <= r.At; l.nodeEvents = l.nodeEvents[1:] {
 		e := l.nodeEvents[0]
-		if err := l.line(clockText(e.At), "", strings.ReplaceAll(string(e.Kind), "_", " "), nodeEventText(e)); err != nil {
+		if err := l.printLine(clockText(e.At), "", strings.ReplaceAll(string(e.Kind), "_", " "), nodeEventText(e)); err != nil {
 			return err
 		}
 	}
-	if s, last := r.Fact.(*sim.Summary); last {
+	if s, isSummary := r.Fact.(*sim.Summary); isSummary {
 		for _, d := range s.Downloads {
 			text := fmt.Sprintf("%s: %d nodes by %s, %.2f copies from the origin", d.Model, d.Downloads, clockText(time.Duration(d.Completed)), d.OriginCopies)
-			if err := l.line(clockText(r.At), "", "downloaded", text); err != nil {
+			if err := l.printLine(clockText(r.At), "", "downloaded", text); err != nil {
 				return err
 			}
 		}
-		return l.summary(s)
+		return l.printSummary(s)
 	}
-	return l.line(clockText(r.At), string(r.Gang), strings.ReplaceAll(r.Fact.Event(), "_", " "), factText(r.Fact))
+	return l.printLine(clockText(r.At), string(r.Gang), strings.ReplaceAll(r.Fact.Event(), "_", " "), factText(r.Fact))
 }
 
-func (l *simLog) line(at, id, event, text string) error {
-	line := fmt.Sprintf("%10s  %-*s  %-12s  %s", at, l.width, id, event, text)
+func (l *simLog) printLine(at, id, event, text string) error {
+	line := fmt.Sprintf("%10s  %-*s  %-12s  %s", at, l.nameWidth, id, event, text)
 	_, err := fmt.Fprintln(l.out, strings.TrimRight(line, " "))
 	return err
 }
@@ -158,7 +158,7 @@ func startedText(f sim.Started) string {
 	return b.String()
 }
 
-func (l *simLog) summary(s *sim.Summary) error {
+func (l *simLog) printSummary(s *sim.Summary) error {
 	g := s.GPUSeconds
 	totals := [][2]string{
 		{"Makespan", clockText(time.Duration(s.Makespan))},
@@ -181,7 +181,7 @@ func (l *simLog) summary(s *sim.Summary) error {
 	}
 	tiers := [][]string{{"Tier", "Gangs", "Started", "Mean first wait", "p50", "p99", "Target met"}}
 	for _, name := range l.tiers {
-		if t, some := s.PerTier[name]; some {
+		if t, hasGangs := s.PerTier[name]; hasGangs {
 			tiers = append(tiers, []string{name, fmt.Sprint(t.Gangs), fmt.Sprint(t.Started),
 				waitText(t.MeanWait), waitText(t.P50Wait), waitText(t.P99Wait), shareText(t.TargetMet)})
 		}

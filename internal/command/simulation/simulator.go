@@ -23,37 +23,37 @@ import (
 type simulator struct {
 	*Options
 	scenario *config.Scenario
-	// estimator returns a new estimator for each simulation.
-	estimator func() sim.Estimator
-	// observer receives the records of the selected policy, unless it is nil. If reasons is set, they include the
-	// reasons why gangs wait.
-	observer func(sim.Record) error
-	reasons  bool
-	now      func() time.Time
+	// newEstimator returns a new estimator for each simulation.
+	newEstimator func() sim.Estimator
+	// observer receives the records of the selected policy, unless it is nil. If withReasons is set, the records
+	// include the reasons why gangs wait.
+	observer    func(sim.Record) error
+	withReasons bool
+	now         func() time.Time
 	// title is the title of the HTML report.
 	title string
-	// record is the file to which the scheduler's events and decisions are recorded, or "".
-	record string
+	// recordPath is the file to which the scheduler's events and decisions are recorded, or "".
+	recordPath string
 	// progress, if not nil, receives progress lines during long simulations.
 	progress io.Writer
 }
 
 // run runs the simulations, and returns a report for each policy.
-func (p *simulator) run(ctx context.Context) ([]report.Report, error) {
+func (s *simulator) run(ctx context.Context) ([]report.Report, error) {
 	var out []report.Report
 	var charts *chart.Recorder
-	if p.html != "" {
-		charts = chart.NewRecorder(p.scenario)
+	if s.html != "" {
+		charts = chart.NewRecorder(s.scenario)
 	}
 	for _, policy := range report.Policies() {
-		if !p.compare && policy.Name != p.policy {
+		if !s.compare && policy.Name != s.policy {
 			continue
 		}
 		recorder := charts
-		if policy.Name != p.policy {
+		if policy.Name != s.policy {
 			recorder = nil
 		}
-		r, err := p.runPolicy(ctx, policy, recorder)
+		r, err := s.runPolicy(ctx, policy, recorder)
 		if err != nil {
 			return nil, fmt.Errorf("policy %s: %w", policy.Name, err)
 		}
@@ -62,48 +62,48 @@ func (p *simulator) run(ctx context.Context) ([]report.Report, error) {
 	if charts == nil {
 		return out, nil
 	}
-	return out, p.writeCharts(charts, out)
+	return out, s.writeCharts(charts, out)
 }
 
 // writeCharts writes the HTML report.
-func (p *simulator) writeCharts(charts *chart.Recorder, reports []report.Report) error {
-	at := slices.IndexFunc(reports, func(r report.Report) bool { return r.Policy == p.policy })
+func (s *simulator) writeCharts(charts *chart.Recorder, reports []report.Report) error {
+	at := slices.IndexFunc(reports, func(r report.Report) bool { return r.Policy == s.policy })
 	var page bytes.Buffer
-	err := charts.Write(&page, p.title, reports[at], reports)
+	err := charts.Write(&page, s.title, reports[at], reports)
 	if err == nil {
-		err = os.WriteFile(p.html, page.Bytes(), 0o644)
+		err = os.WriteFile(s.html, page.Bytes(), 0o644)
 	}
 	return err
 }
 
 // runPolicy simulates one policy. Unless charts is nil, it collects the data for the HTML report.
-func (p *simulator) runPolicy(ctx context.Context, policy report.Policy, charts *chart.Recorder) (report.Report, error) {
-	rules := p.scenario.EngineRulesUnder(policy.Rules)
+func (s *simulator) runPolicy(ctx context.Context, policy report.Policy, charts *chart.Recorder) (report.Report, error) {
+	rules := s.scenario.EngineRulesUnder(policy.Rules)
 	var observers []func(sim.Record) error
-	if p.check {
-		observers = append(observers, sim.NewChecker(p.scenario).Check)
+	if s.check {
+		observers = append(observers, sim.NewChecker(s.scenario).Check)
 	}
-	if policy.Name == p.policy && p.observer != nil {
-		observers = append(observers, p.observer)
+	if policy.Name == s.policy && s.observer != nil {
+		observers = append(observers, s.observer)
 	}
-	if p.progress != nil {
-		observers = append(observers, traceProgress(p.progress, p.now, policy.Name, len(p.scenario.Gangs)))
+	if s.progress != nil {
+		observers = append(observers, traceProgress(s.progress, s.now, policy.Name, len(s.scenario.Gangs)))
 	}
-	o := sim.Options{Until: p.until, Estimator: p.estimator(), Brief: !p.reasons, Fleet: sim.FleetOptions{Seed: p.failures.Seed}}
+	o := sim.Options{Until: s.until, Estimator: s.newEstimator(), Brief: !s.withReasons, Fleet: sim.FleetOptions{Seed: s.failures.Seed}}
 	if charts != nil {
 		observers = append(observers, charts.Observe)
 		o.Capacity = charts.Capacity
 	}
-	var last *sim.Summary
-	engine, closeRecording, err := p.newEngine(rules)
+	var summary *sim.Summary
+	engine, closeRecording, err := s.newEngine(rules)
 	if err != nil {
 		return report.Report{}, err
 	}
-	start := p.now()
-	histories, err := sim.Run(p.scenario, engine, o,
+	start := s.now()
+	histories, err := sim.Run(s.scenario, engine, o,
 		func(r sim.Record) error {
-			if s, is := r.Fact.(*sim.Summary); is {
-				last = s
+			if final, isSummary := r.Fact.(*sim.Summary); isSummary {
+				summary = final
 			}
 			for _, observe := range observers {
 				if err := observe(r); err != nil {
@@ -112,39 +112,39 @@ func (p *simulator) runPolicy(ctx context.Context, policy report.Policy, charts 
 			}
 			return ctx.Err()
 		})
-	if written := closeRecording(); err == nil {
-		err = written
+	if writeErr := closeRecording(); err == nil {
+		err = writeErr
 	}
 	if err != nil {
 		return report.Report{}, err
 	}
-	return report.New(policy.Name, p.scenario, histories, last, p.now().Sub(start)), nil
+	return report.New(policy.Name, s.scenario, histories, summary, s.now().Sub(start)), nil
 }
 
 // newEngine returns a scheduler, which records if -record is set, and a function that finishes the recording.
-func (p *simulator) newEngine(rules scheduler.Config) (sim.Engine, func() error, error) {
+func (s *simulator) newEngine(rules scheduler.Config) (sim.Engine, func() error, error) {
 	e := scheduler.New(rules)
-	if p.record == "" {
+	if s.recordPath == "" {
 		return e, func() error { return nil }, nil
 	}
-	f, err := os.Create(p.record)
+	f, err := os.Create(s.recordPath)
 	if err != nil {
 		return nil, nil, fmt.Errorf("create recording: %w", err)
 	}
 	out := bufio.NewWriter(f)
-	tape, err := replay.NewSyncWriter(out, buildinfo.Version, rules, e.Snapshot())
+	writer, err := replay.NewSyncWriter(out, buildinfo.Version, rules, e.Snapshot())
 	if err != nil {
 		f.Close()
 		return nil, nil, err
 	}
-	taped := &recordingEngine{Engine: e, tape: tape}
-	return taped, func() error {
-		err := taped.err
-		if flushed := out.Flush(); err == nil {
-			err = flushed
+	recording := &recordingEngine{Engine: e, writer: writer}
+	return recording, func() error {
+		err := recording.err
+		if flushErr := out.Flush(); err == nil {
+			err = flushErr
 		}
-		if closed := f.Close(); err == nil {
-			err = closed
+		if closeErr := f.Close(); err == nil {
+			err = closeErr
 		}
 		return err
 	}, nil
@@ -153,14 +153,14 @@ func (p *simulator) newEngine(rules scheduler.Config) (sim.Engine, func() error,
 // recordingEngine is a scheduler that records its events and decisions.
 type recordingEngine struct {
 	*scheduler.Engine
-	tape *replay.SyncWriter
-	err  error // the first error from tape
+	writer *replay.SyncWriter
+	err    error // the first error from writer
 }
 
 // Apply applies an event to the scheduler, and records it with the decisions.
 func (e *recordingEngine) Apply(ev scheduler.Event, now time.Time) ([]scheduler.Decision, error) {
 	decisions, refused := e.Engine.Apply(ev, now)
-	if err := e.tape.Record(ev, now, decisions, refused); e.err == nil {
+	if err := e.writer.Record(ev, now, decisions, refused); e.err == nil {
 		e.err = err
 	}
 	return decisions, refused

@@ -30,7 +30,7 @@ type TraceCommand struct {
 	cluster, estimates string
 	input              trace.Options
 	tiers              []trace.TierRule
-	saves              gang.Checkpoint
+	checkpoint         gang.Checkpoint
 	export, exportDir  string
 	fleets             fleetFlags
 }
@@ -83,10 +83,10 @@ func (cmd *TraceCommand) Flags(_ *terminal.Terminal, f *flag.FlagSet) {
 		cmd.tiers = append(cmd.tiers, r)
 		return err
 	})
-	timespan.Var(f, &cmd.saves.Every, "checkpoint-every", 0, "Checkpoint each gang after every `DURATION` of run time. By default, gangs do not\n"+
+	timespan.Var(f, &cmd.checkpoint.Every, "checkpoint-every", 0, "Checkpoint each gang after every `DURATION` of run time. By default, gangs do not\n"+
 		"checkpoint and lose all progress when stopped.")
-	timespan.Var(f, &cmd.saves.Cost, "checkpoint-cost", 5*time.Second, "The `DURATION` of an on-demand checkpoint.")
-	timespan.Var(f, &cmd.saves.Restore, "checkpoint-restore", 15*time.Second, "The `DURATION` of restoring a checkpoint.")
+	timespan.Var(f, &cmd.checkpoint.Cost, "checkpoint-cost", 5*time.Second, "The `DURATION` of an on-demand checkpoint.")
+	timespan.Var(f, &cmd.checkpoint.Restore, "checkpoint-restore", 15*time.Second, "The `DURATION` of restoring a checkpoint.")
 	f.StringVar(&cmd.export, "export", "", "Export the input for the simulator `NAME` instead of simulating. Only armada is\n"+
 		"supported; it writes cluster.yaml, workload.yaml and config.yaml.")
 	f.StringVar(&cmd.exportDir, "export-dir", ".", "Output `DIR` for -export.")
@@ -114,7 +114,7 @@ func (cmd *TraceCommand) validate() error {
 		return err
 	}
 	if err := checkNotNegative([]durationFlag{
-		{"checkpoint-every", cmd.saves.Every}, {"checkpoint-cost", cmd.saves.Cost}, {"checkpoint-restore", cmd.saves.Restore},
+		{"checkpoint-every", cmd.checkpoint.Every}, {"checkpoint-cost", cmd.checkpoint.Cost}, {"checkpoint-restore", cmd.checkpoint.Restore},
 	}); err != nil {
 		return err
 	}
@@ -151,17 +151,17 @@ func (cmd *TraceCommand) trace(ctx context.Context, t *terminal.Terminal, path s
 	if cmd.export != "" {
 		return cmd.writeExport(ctx, t, scenario)
 	}
-	p := &simulator{
+	s := &simulator{
 		Options: &cmd.Options, scenario: scenario, now: t.Now, progress: t.Err, title: filepath.Base(cmdline.FileName(path)),
-		estimator: func() sim.Estimator {
+		newEstimator: func() sim.Estimator {
 			e, _ := trace.NewEstimator(cmd.estimates) // validate has accepted the value
 			return e
 		},
 	}
 	if hasPools {
-		return compareFleets(ctx, t, p, &cmd.fleets)
+		return compareFleets(ctx, t, s, &cmd.fleets)
 	}
-	return printReports(ctx, t, p)
+	return printReports(ctx, t, s)
 }
 
 // loadScenario builds a scenario from a trace and a cluster file.
@@ -170,33 +170,33 @@ func (cmd *TraceCommand) loadScenario(t *terminal.Terminal, path string) (*confi
 	if err != nil {
 		return nil, err
 	}
-	on, err := config.ParseScenario(cmd.cluster, src)
+	clusterScenario, err := config.ParseScenario(cmd.cluster, src)
 	if err != nil {
 		return nil, err
 	}
-	read, err := readTrace(t, path, cmd.input)
+	parsed, err := readTrace(t, path, cmd.input)
 	if err != nil {
 		return nil, err
 	}
-	w := trace.Workload{File: cmdline.FileName(path), Jobs: read.Jobs, Tiers: cmd.tiers}
-	if cmd.saves.Every > 0 {
-		w.Checkpoint = &cmd.saves
+	w := trace.Workload{File: cmdline.FileName(path), Jobs: parsed.Jobs, Tiers: cmd.tiers}
+	if cmd.checkpoint.Every > 0 {
+		w.Checkpoint = &cmd.checkpoint
 	}
-	s, widened, err := w.Scenario(on)
+	s, roundedUp, err := w.Scenario(clusterScenario)
 	if err != nil {
 		return nil, err
 	}
-	notes := append(read.Notes, read.Warnings(&on.Rules)...)
+	notes := append(parsed.Notes, parsed.Warnings(&clusterScenario.Rules)...)
 	if cmd.estimates == "given" {
-		notes = append(notes, read.EstimateWarning()...)
+		notes = append(notes, parsed.EstimateWarning()...)
 	}
 	for _, note := range notes {
 		fmt.Fprintln(t.Err, note)
 	}
-	if widened > 0 {
-		fmt.Fprintf(t.Err, "Read %s; rounded up the GPU count of %d to divide evenly among nodes.\n", display.Count(len(read.Jobs), "job"), widened)
+	if roundedUp > 0 {
+		fmt.Fprintf(t.Err, "Read %s; rounded up the GPU count of %d to divide evenly among nodes.\n", display.Count(len(parsed.Jobs), "job"), roundedUp)
 	} else if len(notes) > 0 {
-		fmt.Fprintf(t.Err, "Read %s.\n", display.Count(len(read.Jobs), "job"))
+		fmt.Fprintf(t.Err, "Read %s.\n", display.Count(len(parsed.Jobs), "job"))
 	}
 	cmd.failures.AddTo(s)
 	return s, nil

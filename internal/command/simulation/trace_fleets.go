@@ -39,7 +39,8 @@ func (o *fleetFlags) declare(f *flag.FlagSet) {
 	})
 }
 
-// checkPools refuses the flags that do not suit the cluster file.
+// checkPools returns an error for options that require a cluster file with pools, or one without, if the file is of
+// the other kind.
 func (cmd *TraceCommand) checkPools(hasPools bool) error {
 	switch {
 	case !hasPools && (cmd.fleets.plannedOnly || len(cmd.fleets.exclude) > 0):
@@ -52,31 +53,31 @@ func (cmd *TraceCommand) checkPools(hasPools bool) error {
 	return nil
 }
 
-func compareFleets(ctx context.Context, t *terminal.Terminal, p *simulator, o *fleetFlags) int {
-	results, err := simulateFleets(ctx, t, p, o)
-	if err == nil && p.html != "" {
+func compareFleets(ctx context.Context, t *terminal.Terminal, s *simulator, o *fleetFlags) int {
+	results, err := simulateFleets(ctx, t, s, o)
+	if err == nil && s.html != "" {
 		var page bytes.Buffer
-		err = chart.WriteFleets(&page, p.title, results)
+		err = chart.WriteFleets(&page, s.title, results)
 		if err == nil {
-			err = os.WriteFile(p.html, page.Bytes(), 0o644)
+			err = os.WriteFile(s.html, page.Bytes(), 0o644)
 		}
 	}
 	if err != nil {
 		return cmdline.Fail(ctx, t, err)
 	}
-	if p.asJSON {
+	if s.asJSON {
 		return t.PrintJSON(results)
 	}
 	showFleets(t, results)
 	return exit.OK
 }
 
-func simulateFleets(ctx context.Context, t *terminal.Terminal, p *simulator, o *fleetFlags) ([]*fleets.Result, error) {
-	policy, err := report.PolicyNamed(p.policy)
+func simulateFleets(ctx context.Context, t *terminal.Terminal, s *simulator, o *fleetFlags) ([]*fleets.Result, error) {
+	policy, err := report.PolicyNamed(s.policy)
 	if err != nil {
 		return nil, err
 	}
-	c := fleets.Comparison{Scenario: p.scenario, Policy: policy.Rules, Until: p.until, Seed: p.failures.Seed, Exclude: o.exclude, Estimator: p.estimator}
+	c := fleets.Comparison{Scenario: s.scenario, Policy: policy.Rules, Until: s.until, Seed: s.failures.Seed, Exclude: o.exclude, Estimator: s.newEstimator}
 	if o.plannedOnly {
 		r, err := c.Planned(ctx)
 		return []*fleets.Result{r}, err
@@ -103,14 +104,14 @@ func showFleets(t *terminal.Terminal, results []*fleets.Result) {
 	pools := [][]string{{"Fleet", "Pool", "Node hours", "Cost"}}
 	for _, r := range results {
 		totals = append(totals, []string{
-			fleetName(r), ratio(r.Cost), display.Percent(r.Goodput), display.Percent(r.Booting), display.Percent(r.Loading), display.Percent(r.Redone),
+			fleetName(r), twoDecimals(r.Cost), display.Percent(r.Goodput), display.Percent(r.Booting), display.Percent(r.Loading), display.Percent(r.Redone),
 			fmt.Sprint(r.PeakNodes), display.NonZero(r.Unfinished), display.NonZero(r.Failed), display.NonZero(r.Rejected),
 		})
 		for _, s := range r.Tiers {
-			tiers = append(tiers, []string{r.Fleet, s.Tier, fmt.Sprint(s.Gangs), seconds(s.Target), display.Percent(s.Met), seconds(s.P50), seconds(s.P95)})
+			tiers = append(tiers, []string{r.Fleet, s.Tier, fmt.Sprint(s.Gangs), secondsText(s.Target), display.Percent(s.Met), secondsText(s.P50), secondsText(s.P95)})
 		}
 		for _, p := range r.Pools {
-			pools = append(pools, []string{r.Fleet, p.Name, ratio(p.NodeHours), ratio(p.Cost)})
+			pools = append(pools, []string{r.Fleet, p.Name, twoDecimals(p.NodeHours), twoDecimals(p.Cost)})
 		}
 	}
 	fmt.Fprintln(t.Out, display.Table(totals))

@@ -87,7 +87,7 @@ func showShares(t *terminal.Terminal, s client.Shares) {
 	var sum client.TenantShare
 	for _, r := range slices.Concat(s.Organizations, s.Tenants) {
 		if r.Organization != "" {
-			continue // its organization's row includes it
+			continue // the row of the tenant's organization already includes it
 		}
 		sum.Running += r.Running
 		sum.Waiting += r.Waiting

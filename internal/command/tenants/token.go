@@ -19,9 +19,9 @@ import (
 
 // TokenCommand implements "gangd token".
 type TokenCommand struct {
-	name, role, tenant, scope, node, out string
-	ttl                                  time.Duration
-	asJSON                               bool
+	name, role, tenant, scope, node, secretFile string
+	ttl                                         time.Duration
+	asJSON                                      bool
 }
 
 // Describe returns the command's name and help text.
@@ -47,7 +47,7 @@ func (cmd *TokenCommand) Flags(_ *terminal.Terminal, flags *flag.FlagSet) {
 	flags.StringVar(&cmd.node, "node", "", "For create: restrict the token to the Nomad node with this `NAME` or ID. Implies\n-role=node.")
 	flags.StringVar(&cmd.name, "name", "", "For create: a descriptive `NAME`.")
 	timespan.Var(flags, &cmd.ttl, "ttl", 0, "For create: expire the token after this `TIME`, such as 30d.")
-	flags.StringVar(&cmd.out, "out", "", "For create: write the secret to a new `FILE` with mode 0600 instead of printing it.")
+	flags.StringVar(&cmd.secretFile, "out", "", "For create: write the secret to a new `FILE` with mode 0600 instead of printing it.")
 	flags.BoolVar(&cmd.asJSON, "json", false, "Print the API response as JSON, without the secret.")
 }
 
@@ -83,7 +83,7 @@ func (cmd *TokenCommand) request() (client.TokenRequest, error) {
 	case role == "":
 		return client.TokenRequest{}, errors.New("-role is required: operator, viewer, tenant or node")
 	}
-	if cmd.asJSON && cmd.out == "" {
+	if cmd.asJSON && cmd.secretFile == "" {
 		return client.TokenRequest{}, errors.New("-json requires -out, because the JSON output omits the secret")
 	}
 	return client.TokenRequest{Name: cmd.name, Role: role, Tenant: cmd.tenant, Scope: client.Scope(cmd.scope), Node: cmd.node, TTLMillis: cmd.ttl.Milliseconds()}, nil
@@ -95,8 +95,8 @@ func (cmd *TokenCommand) createToken(ctx context.Context, t *terminal.Terminal, 
 		return cmdline.UsageError(t, "%v", err)
 	}
 	var file io.WriteCloser
-	if cmd.out != "" { // create the file first, so that a failure cannot lose the secret
-		file, err = os.OpenFile(cmd.out, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	if cmd.secretFile != "" { // create the file first, so that a failure cannot lose the secret
+		file, err = os.OpenFile(cmd.secretFile, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 		if err != nil {
 			return cmdline.Fail(ctx, t, fmt.Errorf("create token file: %w", err))
 		}
@@ -104,7 +104,7 @@ func (cmd *TokenCommand) createToken(ctx context.Context, t *terminal.Terminal, 
 	created, err := createAndSave(ctx, c, req, file)
 	if err != nil {
 		if file != nil {
-			os.Remove(cmd.out)
+			os.Remove(cmd.secretFile)
 		}
 		return cmdline.Fail(ctx, t, err)
 	}
@@ -113,7 +113,7 @@ func (cmd *TokenCommand) createToken(ctx context.Context, t *terminal.Terminal, 
 	}
 	secret := [2]string{"Secret", created.Secret}
 	if file != nil {
-		secret = [2]string{"Secret file", cmd.out}
+		secret = [2]string{"Secret file", cmd.secretFile}
 	}
 	fmt.Fprintln(t.Out, display.KeyValues([][2]string{
 		{"ID", created.ID}, {"Name", created.Name}, {"Role", string(created.Role)}, {"Tenant", created.Tenant}, {"Scope", string(created.Scope)}, {"Node", created.Node},

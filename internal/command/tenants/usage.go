@@ -171,13 +171,13 @@ func fixedPoint(x float64, decimals int) safetext.Value {
 
 // printUsageCSV prints the report as CSV. It adds the organization and utilization columns only on request, because
 // programs rely on the other columns.
-func printUsageCSV(ctx context.Context, t *terminal.Terminal, report client.GPUUsage, organizations, utilization bool) int {
+func printUsageCSV(ctx context.Context, t *terminal.Terminal, report client.GPUUsage, withOrganization, withUtilization bool) int {
 	header := []string{"period", "tenant", "tier", "model", "gpu_hours", "cost", "gpu_ms"}
-	if organizations {
+	if withOrganization {
 		header = append(header, "organization")
 	}
 	columns := len(header)
-	if utilization {
+	if withUtilization {
 		header = append(header, "utilization_percent", "measured_gpu_ms")
 	}
 	w := safetext.NewCSVWriter(t.Out, header...)

@@ -58,9 +58,11 @@ func (cmd *WebhooksCommand) Run(ctx context.Context, t *terminal.Terminal, c *cl
 		webhook, err := c.RotateWebhook(ctx, args[1])
 		return showWebhook(ctx, t, webhook, err, cmd.asJSON)
 	case len(args) == 2 && verb == "remove":
-		return confirm(ctx, t, c.DeleteWebhook(ctx, args[1]), args[1]+" was removed")
+		err := c.DeleteWebhook(ctx, args[1])
+		return printConfirmation(ctx, t, err, args[1]+" was removed")
 	case len(args) == 2 && verb == "resend":
-		return confirm(ctx, t, c.ResendDelivery(ctx, args[1]), args[1]+" is queued for redelivery")
+		err := c.ResendDelivery(ctx, args[1])
+		return printConfirmation(ctx, t, err, args[1]+" is queued for redelivery")
 	}
 	return cmdline.UsageError(t, "expected list, add URL, remove ID, rotate ID, sent or resend ID")
 }
@@ -86,11 +88,12 @@ func showWebhook(ctx context.Context, t *terminal.Terminal, webhook client.Webho
 	return exit.OK
 }
 
-func confirm(ctx context.Context, t *terminal.Terminal, err error, done string) int {
+// printConfirmation prints message, or err if that is not nil, and returns the exit code.
+func printConfirmation(ctx context.Context, t *terminal.Terminal, err error, message string) int {
 	if err != nil {
 		return cmdline.Fail(ctx, t, err)
 	}
-	fmt.Fprintln(t.Out, done)
+	fmt.Fprintln(t.Out, message)
 	return exit.OK
 }
 
@@ -138,6 +141,6 @@ func listDeliveries(ctx context.Context, t *terminal.Terminal, c *client.Client,
 		}
 		rows = append(rows, []string{d.ID, d.Type, d.State, strconv.Itoa(d.Attempts), response, display.Duration(t.Now().Sub(display.UnixMilli(d.CreatedAt*1000))) + " ago", next, d.URL})
 	}
-	fmt.Fprintln(t.Out, display.Table(rows)) // not cut to the terminal's width, which would hide the URLs
+	fmt.Fprintln(t.Out, display.Table(rows)) // truncating to the terminal's width would hide the URLs
 	return exit.OK
 }

@@ -133,9 +133,9 @@ func cancelMany(ctx context.Context, t *terminal.Terminal, c *client.Client, gan
 			pending = append(pending, g.ID)
 		}
 	}
-	done, err := c.CancelMany(ctx, pending...)
+	results, err := c.CancelMany(ctx, pending...)
 	add := func(more client.CancelResults, failure error) {
-		done.Results = append(done.Results, more.Results...)
+		results.Results = append(results.Results, more.Results...)
 		err = failure
 	}
 	if err == nil {
@@ -145,9 +145,9 @@ func cancelMany(ctx context.Context, t *terminal.Terminal, c *client.Client, gan
 		add(c.CancelMany(ctx, placed...))
 	}
 	if asJSON {
-		t.PrintJSON(done)
+		t.PrintJSON(results)
 	} else {
-		for _, r := range done.Results {
+		for _, r := range results.Results {
 			printCancelled(t, r)
 		}
 	}
@@ -155,7 +155,7 @@ func cancelMany(ctx context.Context, t *terminal.Terminal, c *client.Client, gan
 		return cmdline.Fail(ctx, t, err)
 	}
 	if err != nil {
-		return cmdline.Fail(ctx, t, fmt.Errorf("%d of %d cancellations are confirmed, so repeat the command: %w", len(done.Results), len(gangs)+len(videos), err))
+		return cmdline.Fail(ctx, t, fmt.Errorf("%d of %d cancellations are confirmed, so repeat the command: %w", len(results.Results), len(gangs)+len(videos), err))
 	}
 	return exit.OK
 }
@@ -174,7 +174,7 @@ func printCancelled(t *terminal.Terminal, r client.CancelResult) {
 // cancelVideos cancels videos, the queued ones first so that they do not start on the GPUs of the others. Like
 // CancelMany for gangs, it reports a video that has already finished in its result.
 func cancelVideos(ctx context.Context, c *client.Client, videos []client.Video) (client.CancelResults, error) {
-	var done client.CancelResults
+	var results client.CancelResults
 	for _, queued := range []bool{true, false} {
 		for _, v := range videos {
 			if (v.Status == client.VideoQueued) != queued {
@@ -183,15 +183,15 @@ func cancelVideos(ctx context.Context, c *client.Client, videos []client.Video) 
 			after, err := c.CancelVideo(ctx, v.ID)
 			switch {
 			case client.ErrorCode(err) == client.CodeEnded:
-				done.Results = append(done.Results, client.CancelResult{ID: v.ID, Code: client.CodeEnded, Error: err.Error()})
+				results.Results = append(results.Results, client.CancelResult{ID: v.ID, Code: client.CodeEnded, Error: err.Error()})
 			case err != nil:
-				return done, err
+				return results, err
 			default:
-				done.Results = append(done.Results, videoCancelResult(after))
+				results.Results = append(results.Results, videoCancelResult(after))
 			}
 		}
 	}
-	return done, nil
+	return results, nil
 }
 
 func videoCancelResult(v client.Video) client.CancelResult {

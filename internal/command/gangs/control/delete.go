@@ -130,8 +130,8 @@ func resolveForDeletion(ctx context.Context, c *client.Client, arg string) ([]st
 	return ids, nil
 }
 
-// onlyMatch returns the ID of the caller's only gang or array with a name. If no gang has the name, it
-// returns an argument that has the form of an ID.
+// onlyMatch returns the ID of the caller's only gang or array that is named arg. If no gang has that name but arg has
+// the form of an ID, it returns arg itself.
 func onlyMatch(ctx context.Context, c *client.Client, arg string) (string, error) {
 	own, err := lookup.ListNamed(ctx, c, arg, client.GangFilter{Owner: client.OwnerMe, Limit: lookup.MaxCandidates})
 	switch {
@@ -143,11 +143,11 @@ func onlyMatch(ctx context.Context, c *client.Client, arg string) (string, error
 		return view.GroupID(own.Gangs[0]), nil
 	}
 	all, err := lookup.ListNamed(ctx, c, arg, client.GangFilter{Limit: lookup.MaxCandidates})
-	_, notAnID := gang.ParseID(arg)
+	_, parseErr := gang.ParseID(arg)
 	switch {
 	case err != nil:
 		return "", err
-	case len(all.Gangs) == 0 && notAnID == nil:
+	case len(all.Gangs) == 0 && parseErr == nil:
 		return arg, nil
 	case lookup.SearchError(own) != nil:
 		return "", errors.New("the archive was not searched to its end; give a full ID")
@@ -157,22 +157,23 @@ func onlyMatch(ctx context.Context, c *client.Client, arg string) (string, error
 	return "", fmt.Errorf("no gang has the name or full ID %q", arg)
 }
 
-// deleteGangs counts a gang that does not exist as a success, so that the command can be repeated.
+// deleteGangs deletes gangs, prints the results, and returns the exit code. A gang that does not exist counts as a
+// success, so that the command can be repeated.
 func deleteGangs(ctx context.Context, t *terminal.Terminal, c *client.Client, ids []string, asJSON bool) int {
-	done, err := c.Delete(ctx, ids...)
+	results, err := c.Delete(ctx, ids...)
 	if asJSON {
-		t.PrintJSON(done)
+		t.PrintJSON(results)
 	} else {
-		printDeleted(t, done.Results, len(ids))
+		printDeleted(t, results.Results, len(ids))
 	}
 	if err != nil && client.ErrorCode(err) != client.CodeForbidden {
-		err = fmt.Errorf("%d of %d deletions are confirmed, so repeat the command: %w", len(done.Results), len(ids), err)
+		err = fmt.Errorf("%d of %d deletions are confirmed, so repeat the command: %w", len(results.Results), len(ids), err)
 	}
 	if err != nil {
 		return cmdline.Fail(ctx, t, err)
 	}
-	stays := func(r client.DeleteResult) bool { return !r.Deleted && r.Code != client.CodeNotFound }
-	if slices.ContainsFunc(done.Results, stays) {
+	remains := func(r client.DeleteResult) bool { return !r.Deleted && r.Code != client.CodeNotFound }
+	if slices.ContainsFunc(results.Results, remains) {
 		return exit.Refused
 	}
 	return exit.OK

@@ -49,7 +49,7 @@ func (cmd *HoldCommand) Run(ctx context.Context, t *terminal.Terminal, c *client
 	return changeGang(ctx, t, c, args[0], (*client.Client).Hold, "is held", cmd.asJSON)
 }
 
-const released = "is released"
+const releasedText = "is released"
 
 // ReleaseCommand implements "gangd release".
 type ReleaseCommand struct {
@@ -87,10 +87,10 @@ func (cmd *ReleaseCommand) Run(ctx context.Context, t *terminal.Terminal, c *cli
 		release = (*client.Client).ForceRelease
 		releaseArray = forceReleaseArray
 	}
-	if code, handled := changeArray(ctx, t, c, args[0], releaseArray, released, cmd.asJSON); handled {
+	if code, handled := changeArray(ctx, t, c, args[0], releaseArray, releasedText, cmd.asJSON); handled {
 		return code
 	}
-	return changeGang(ctx, t, c, args[0], release, released, cmd.asJSON)
+	return changeGang(ctx, t, c, args[0], release, releasedText, cmd.asJSON)
 }
 
 // forceReleaseArray releases an array, and then forces the release of each element that waits to restart.
@@ -113,8 +113,8 @@ func forceReleaseArray(c *client.Client, ctx context.Context, id string) (client
 // queueChange is a client method that changes a pending gang.
 type queueChange func(c *client.Client, ctx context.Context, id string) (client.Gang, error)
 
-// changeGang applies change to the gang that prefix selects, and prints the result with the text done.
-func changeGang(ctx context.Context, t *terminal.Terminal, c *client.Client, prefix string, change queueChange, done string, asJSON bool) int {
+// changeGang applies change to the gang that prefix selects, and prints the result with resultText.
+func changeGang(ctx context.Context, t *terminal.Terminal, c *client.Client, prefix string, change queueChange, resultText string, asJSON bool) int {
 	var g client.Gang
 	id, err := lookup.GangID(ctx, c, prefix)
 	if err == nil {
@@ -127,14 +127,14 @@ func changeGang(ctx context.Context, t *terminal.Terminal, c *client.Client, pre
 		return t.PrintJSON(g)
 	}
 	switch {
-	case done == released && view.IsHeld(g):
-		done = "still waits: " + g.Reason
-	case done == released && g.State.Terminal():
-		done = "has already ended: " + string(g.State)
+	case resultText == releasedText && view.IsHeld(g):
+		resultText = "still waits: " + g.Reason
+	case resultText == releasedText && g.State.Terminal():
+		resultText = "has already ended: " + string(g.State)
 	case g.Position > 0:
-		done += fmt.Sprintf(", #%d in the queue", g.Position)
+		resultText += fmt.Sprintf(", #%d in the queue", g.Position)
 	}
-	fmt.Fprintf(t.Out, "%s %s\n", g.ID, done)
+	fmt.Fprintf(t.Out, "%s %s\n", g.ID, resultText)
 	return exit.OK
 }
 
@@ -175,9 +175,9 @@ func (cmd *ReorderCommand) Check(args []string) error {
 
 // Run executes the command, and returns its exit code.
 func (cmd *ReorderCommand) Run(ctx context.Context, t *terminal.Terminal, c *client.Client, args []string) int {
-	want := client.Reorder{To: client.ToFirst}
+	reorder := client.Reorder{To: client.ToFirst}
 	if cmd.last {
-		want.To = client.ToLast
+		reorder.To = client.ToLast
 	}
 	if cmd.before != "" {
 		found, err := lookup.Find(ctx, t, c, cmd.before, lookup.ToShow) // that gang is not changed
@@ -188,10 +188,10 @@ func (cmd *ReorderCommand) Run(ctx context.Context, t *terminal.Terminal, c *cli
 		if err != nil {
 			return cmdline.Fail(ctx, t, err)
 		}
-		want = client.Reorder{Before: other}
+		reorder = client.Reorder{Before: other}
 	}
 	move := func(c *client.Client, ctx context.Context, id string) (client.Gang, error) {
-		return c.Reorder(ctx, id, want)
+		return c.Reorder(ctx, id, reorder)
 	}
 	return changeGang(ctx, t, c, args[0], move, "was moved", cmd.asJSON)
 }
@@ -199,13 +199,13 @@ func (cmd *ReorderCommand) Run(ctx context.Context, t *terminal.Terminal, c *cli
 // arrayChange is a client method that changes a whole array.
 type arrayChange func(c *client.Client, ctx context.Context, id string) (client.Array, error)
 
-// changeArray applies change if prefix selects an array, and prints the result with the text done. Otherwise it returns
+// changeArray applies change if prefix selects an array, and prints the result with resultText. Otherwise it returns
 // handled = false.
-func changeArray(ctx context.Context, t *terminal.Terminal, c *client.Client, prefix string, change arrayChange, done string, asJSON bool) (code int, handled bool) {
+func changeArray(ctx context.Context, t *terminal.Terminal, c *client.Client, prefix string, change arrayChange, resultText string, asJSON bool) (code int, handled bool) {
 	a, err := lookup.Array(ctx, c, prefix)
 	if a != nil {
 		if a.State.Terminal() {
-			done = "had already finished"
+			resultText = "had already finished"
 		}
 		*a, err = change(c, ctx, a.ID)
 	}
@@ -217,8 +217,8 @@ func changeArray(ctx context.Context, t *terminal.Terminal, c *client.Client, pr
 	case asJSON:
 		return t.PrintJSON(a), true
 	}
-	fmt.Fprintf(t.Out, "%s %s: %s\n", a.ID, done, view.CountsText(*a))
-	if i := slices.IndexFunc(a.Gangs, view.IsHeld); i >= 0 && done == released {
+	fmt.Fprintf(t.Out, "%s %s: %s\n", a.ID, resultText, view.CountsText(*a))
+	if i := slices.IndexFunc(a.Gangs, view.IsHeld); i >= 0 && resultText == releasedText {
 		fmt.Fprintf(t.Out, "%s is still held: %s\n", a.Gangs[i].ID, a.Gangs[i].Reason)
 	}
 	return exit.OK, true

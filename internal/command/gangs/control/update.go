@@ -44,14 +44,14 @@ func (cmd *UpdateCommand) Check(args []string) error {
 
 // Run executes the command, and returns its exit code.
 func (cmd *UpdateCommand) Run(ctx context.Context, t *terminal.Terminal, c *client.Client, args []string) int {
-	array := func(c *client.Client, ctx context.Context, id string) (client.Array, error) {
+	updateArray := func(c *client.Client, ctx context.Context, id string) (client.Array, error) {
 		return c.UpdateArray(ctx, id, cmd.update)
 	}
-	if code, handled := changeArray(ctx, t, c, args[0], array, "is updated", cmd.asJSON); handled {
+	if code, handled := changeArray(ctx, t, c, args[0], updateArray, "is updated", cmd.asJSON); handled {
 		return code
 	}
-	one := func(c *client.Client, ctx context.Context, id string) (client.Gang, error) {
+	updateGang := func(c *client.Client, ctx context.Context, id string) (client.Gang, error) {
 		return c.Update(ctx, id, cmd.update)
 	}
-	return changeGang(ctx, t, c, args[0], one, "is updated", cmd.asJSON)
+	return changeGang(ctx, t, c, args[0], updateGang, "is updated", cmd.asJSON)
 }

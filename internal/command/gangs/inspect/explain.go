@@ -72,14 +72,14 @@ func explainGang(ctx context.Context, t *terminal.Terminal, c *client.Client, fo
 	if err != nil {
 		return err
 	}
-	o, err := c.Explain(ctx, id)
+	explanation, err := c.Explain(ctx, id)
 	switch {
 	case err != nil:
 		return err
 	case asJSON:
-		t.PrintJSON(o)
+		t.PrintJSON(explanation)
 	default:
-		view.ShowExplanation(t, o)
+		view.ShowExplanation(t, explanation)
 	}
 	return nil
 }

@@ -141,7 +141,7 @@ func (cmd *StatusCommand) listGangs(ctx context.Context, t *terminal.Terminal, c
 	return nil
 }
 
-// sortQueue changes a list from client.SortActive to client.SortQueue.
+// sortQueue reorders a list that is in the order client.SortActive into the order client.SortQueue.
 func sortQueue(gangs []client.Gang) {
 	key := func(g *client.Gang) ganginfo.Cursor {
 		return ganginfo.QueueOrder.Cursor(&gang.Record{State: gang.State(g.State)}, g.Position)

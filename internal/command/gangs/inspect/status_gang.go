@@ -115,7 +115,7 @@ func summaryFields(t *terminal.Terminal, g client.Gang) [][2]string {
 	if s := g.Spec; s != nil {
 		pairs = append(pairs, [][2]string{
 			{"Video", s.Video}, {"Submitter", view.SubmitterText(g)}, {"Labels", display.Labels(s.Labels)},
-			{"GPU", s.GPU}, {"GPU memory", atLeast(s.GPUMemoryMiB)}, {"Require", s.Topology.Require}, {"Prefer", s.Topology.Prefer}, {"Only on", strings.Join(s.Nodes, ", ")},
+			{"GPU", s.GPU}, {"GPU memory", minMemoryText(s.GPUMemoryMiB)}, {"Require", s.Topology.Require}, {"Prefer", s.Topology.Prefer}, {"Only on", strings.Join(s.Nodes, ", ")},
 			{"Estimate", nonZeroDuration(s.Estimate)}, {"Max run", nonZeroDuration(s.MaxRun)}, {"Idle timeout", nonZeroDuration(s.IdleTimeout)}, {"Lost after", nonZeroDuration(s.LostAfter)},
 			{"Reuse", s.Reuse}, {"Versions", pinsText(s.Pins)}, {"Image warning", s.ImageWarning},
 			{"Resumes", resumesText(s.Checkpoint)},
@@ -123,7 +123,7 @@ func summaryFields(t *terminal.Terminal, g client.Gang) [][2]string {
 		pairs = append(pairs, laneFields(s.Overrides)...)
 	}
 	return slices.Concat(pairs, view.UtilizationFields(g), [][2]string{
-		{"Accepted", t.PastTime(g.Accepted)}, {"Ended", t.PastTime(endOf(g))}, {"Attempt", attemptText(g)}, {"Run time", view.RunText(t, g)}, {"Paused", pausedText(g)}, {"Checkpoint", savedText(t, g)},
+		{"Accepted", t.PastTime(g.Accepted)}, {"Ended", t.PastTime(endTime(g))}, {"Attempt", attemptText(g)}, {"Run time", view.RunText(t, g)}, {"Paused", pausedText(g)}, {"Checkpoint", savedText(t, g)},
 		{"Warning", view.CheckpointWarning(g)}, {"Warning", view.PreemptionWarning(g)}, {"Note", view.MemberZeroNote(g)},
 		{"Avoided nodes", strings.Join(g.AvoidNames, ", ")}, {"Params", paramsText(g.Spec)}, {"Secret env", secretNamesText(g.Spec)},
 	})
@@ -133,7 +133,7 @@ func gpusText(g client.Gang) string {
 	return fmt.Sprint(g.Size()) + view.ShapeText(g)
 }
 
-func atLeast(mib int) string {
+func minMemoryText(mib int) string {
 	if mib == 0 {
 		return ""
 	}
@@ -167,8 +167,8 @@ func attemptText(g client.Gang) string {
 	return text
 }
 
-// endOf returns when a gang ended, or 0 if it has not. g.Times.Ended is also set between attempts.
-func endOf(g client.Gang) int64 {
+// endTime returns when a gang ended, or 0 if it has not. g.Times.Ended is also set between attempts.
+func endTime(g client.Gang) int64 {
 	if !g.State.Terminal() {
 		return 0
 	}

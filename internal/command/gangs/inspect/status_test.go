@@ -23,7 +23,7 @@ func TestSortQueue_OrdersPendingGangsByPosition(t *testing.T) {
 		order = append(order, g.ID)
 	}
 	if got := strings.Join(order, " "); got != "runs c a b over" {
-		t.Errorf("listed are %s", got)
+		t.Errorf("got the order %s, want runs c a b over", got)
 	}
 }
 
@@ -31,6 +31,6 @@ func TestStatus_ShowsPinnedVersions(t *testing.T) {
 	var g client.Gang
 	g.Spec = &client.Spec{Pins: []client.Pin{{Name: "wan", Digest: "0123456789abcdef"}}}
 	if facts := summaryFields(&terminal.Terminal{Now: time.Now}, g); !slices.Contains(facts, [2]string{"Versions", "wan@0123456789ab"}) {
-		t.Errorf("no version in %q", facts)
+		t.Errorf("the summary %q lacks the pinned version", facts)
 	}
 }

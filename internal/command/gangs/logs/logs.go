@@ -80,14 +80,14 @@ func (cmd *Command) Check(args []string) error {
 
 // Run executes the command, and returns its exit code.
 func (cmd *Command) Run(ctx context.Context, t *terminal.Terminal, c *client.Client, args []string) int {
-	err := cmd.logs(ctx, t, c, args[0])
+	err := cmd.show(ctx, t, c, args[0])
 	if err != nil {
 		return cmdline.Fail(ctx, t, err)
 	}
 	return exit.OK
 }
 
-func (cmd *Command) logs(ctx context.Context, t *terminal.Terminal, c *client.Client, arg string) error {
+func (cmd *Command) show(ctx context.Context, t *terminal.Terminal, c *client.Client, arg string) error {
 	found, err := lookup.Find(ctx, t, c, arg, lookup.ToShow)
 	switch {
 	case err != nil:
@@ -103,14 +103,14 @@ func (cmd *Command) logs(ctx context.Context, t *terminal.Terminal, c *client.Cl
 }
 
 // printLogs prints the logs of a gang, or of the elements of an array.
-func (cmd *Command) printLogs(ctx context.Context, t *terminal.Terminal, c *client.Client, of lookup.Target) error {
-	style := logstream.Style{Gangs: of.Array != nil, Timestamps: cmd.timestamps, JSON: cmd.asJSON, Attempts: cmd.query.Attempt == 0 && !cmd.asJSON}
+func (cmd *Command) printLogs(ctx context.Context, t *terminal.Terminal, c *client.Client, target lookup.Target) error {
+	style := logstream.Style{Gangs: target.Array != nil, Timestamps: cmd.timestamps, JSON: cmd.asJSON, Attempts: cmd.query.Attempt == 0 && !cmd.asJSON}
 	printer := logstream.NewPrinter(t, t.Out, t.Out, t.Err, style)
 	var err error
 	if cmd.follow {
-		err = followLogs(ctx, t, c, of, cmd.query, &printer)
+		err = followLogs(ctx, t, c, target, cmd.query, &printer)
 	} else {
-		err = readLogs(ctx, c, of, cmd.query, &printer)
+		err = readLogs(ctx, c, target, cmd.query, &printer)
 	}
 	if err := cmp.Or(err, printer.Finish(), printer.MissingLines()); err != nil {
 		return err
@@ -126,12 +126,12 @@ func (cmd *Command) printLogs(ctx context.Context, t *terminal.Terminal, c *clie
 }
 
 // startedGangs returns the gang itself, or the elements of an array that have had the attempt. Attempt 0 means any.
-func startedGangs(of lookup.Target, attempt int) []string {
-	if of.Array == nil {
-		return []string{of.ID}
+func startedGangs(target lookup.Target, attempt int) []string {
+	if target.Array == nil {
+		return []string{target.ID}
 	}
 	var ids []string
-	for _, g := range of.Array.Gangs {
+	for _, g := range target.Array.Gangs {
 		if logstream.HasAttempt(g, attempt) {
 			ids = append(ids, g.ID)
 		}
@@ -140,8 +140,8 @@ func startedGangs(of lookup.Target, attempt int) []string {
 }
 
 // readLogs prints what has been logged so far, one gang after another.
-func readLogs(ctx context.Context, c *client.Client, of lookup.Target, query client.LogQuery, printer *logstream.Printer) error {
-	for _, id := range startedGangs(of, query.Attempt) {
+func readLogs(ctx context.Context, c *client.Client, target lookup.Target, query client.LogQuery, printer *logstream.Printer) error {
+	for _, id := range startedGangs(target, query.Attempt) {
 		for q, more := query, true; more; {
 			page, err := c.LogPage(ctx, id, q)
 			if err != nil {
@@ -159,7 +159,7 @@ func readLogs(ctx context.Context, c *client.Client, of lookup.Target, query cli
 }
 
 // followLogs prints the logs as they grow, until they are complete.
-func followLogs(ctx context.Context, t *terminal.Terminal, c *client.Client, of lookup.Target, query client.LogQuery, printer *logstream.Printer) error {
+func followLogs(ctx context.Context, t *terminal.Terminal, c *client.Client, target lookup.Target, query client.LogQuery, printer *logstream.Printer) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	var printing sync.Mutex
@@ -175,19 +175,20 @@ func followLogs(ctx context.Context, t *terminal.Terminal, c *client.Client, of 
 		}
 	}
 	streams := logstream.NewStreams(c, logstream.NewLimits(), query)
-	if of.Array == nil {
-		streams.StartNow(ctx, of.ID, deliver)
-		// The watch only saves the last wait between two pages, so its error does not matter.
-		go c.Watch(ctx, of.ID, func(u client.Update) {
+	if target.Array == nil {
+		streams.StartNow(ctx, target.ID, deliver)
+		// The watch only lets the stream skip its last polling delay when the gang ends. The logs are complete
+		// without it, so its error is ignored.
+		go c.Watch(ctx, target.ID, func(u client.Update) {
 			if u.Gang != nil {
 				streams.Observe(*u.Gang)
 			}
 		})
 	} else {
-		for _, g := range of.Array.Gangs {
+		for _, g := range target.Array.Gangs {
 			streams.Start(ctx, g, deliver)
 		}
-		go follow.PollArray(ctx, t, c, of.Array.ID, func(a *client.Array, err error) {
+		go follow.PollArray(ctx, t, c, target.Array.ID, func(a *client.Array, err error) {
 			if err != nil {
 				stop(err)
 				return

@@ -20,8 +20,8 @@ import (
 // portPair is the argument [LOCAL:]PORT.
 type portPair struct {
 	local, remote int
-	// chosen is set if the user gave the local port, so no other port may be used.
-	chosen bool
+	// localGiven is set if the user gave the local port, so no other port may be used.
+	localGiven bool
 }
 
 // ForwardCommand implements "gangd forward".
@@ -91,20 +91,20 @@ func parsePortPair(arg string) (portPair, error) {
 	if localErr != nil || remoteErr != nil || remote == 0 {
 		return portPair{}, fmt.Errorf("invalid port %q: expected PORT or LOCAL:PORT, such as 6006 or 8000:6006", arg)
 	}
-	return portPair{local: int(local), remote: int(remote), chosen: chosen}, nil
+	return portPair{local: int(local), remote: int(remote), localGiven: chosen}, nil
 }
 
 // listen opens the local port. With an agent on loopback, as in `gangd dev`, the gang may run on this
 // machine, and need its port number itself.
 func (p portPair) listen(agentURL string) (net.Listener, error) {
-	if !p.chosen && isLoopbackURL(agentURL) {
+	if !p.localGiven && isLoopbackURL(agentURL) {
 		p.local = 0
 	}
 	listener, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", p.local))
 	switch {
 	case err == nil:
 		return listener, nil
-	case p.chosen:
+	case p.localGiven:
 		return nil, fmt.Errorf("%w; choose another local port, or 0:%d for any", err, p.remote)
 	}
 	return net.Listen("tcp", "127.0.0.1:0")

@@ -63,14 +63,14 @@ func (f *portForwarder) run(ctx context.Context) error {
 			f.notify(fmt.Sprintf("Reconnecting: %v", interruption))
 		}
 		attempt = g.Attempt
-		t, err := f.client.Forward(ctx, f.id, client.ForwardRequest{Member: f.member, Port: f.ports.remote})
+		tun, err := f.client.Forward(ctx, f.id, client.ForwardRequest{Member: f.member, Port: f.ports.remote})
 		if isFinalRefusal(err) {
 			return err
 		}
 		interruption = err
 		if err == nil {
 			delays.Reset()
-			interruption = f.serve(ctx, fail, t)
+			interruption = f.serve(ctx, fail, tun)
 		}
 		select {
 		case <-time.After(delays.NextBackOff()):
@@ -109,9 +109,9 @@ func (f *portForwarder) awaitRunning(ctx context.Context) (client.Gang, error) {
 }
 
 // serve forwards connections through a tunnel until the tunnel closes, and returns the reason.
-func (f *portForwarder) serve(ctx context.Context, fail context.CancelCauseFunc, t *client.Tunnel) error {
-	defer t.Close()
-	f.current.Store(t)
+func (f *portForwarder) serve(ctx context.Context, fail context.CancelCauseFunc, tun *client.Tunnel) error {
+	defer tun.Close()
+	f.current.Store(tun)
 	defer f.current.Store(nil)
 	if f.listener != nil {
 		f.notify("Reconnected.")
@@ -119,10 +119,10 @@ func (f *portForwarder) serve(ctx context.Context, fail context.CancelCauseFunc,
 		fail(err)
 		return err
 	}
-	if t.Warning != "" {
-		f.notify(fmt.Sprintf("Connections are refused for now: %s", t.Warning))
+	if tun.Warning != "" {
+		f.notify(fmt.Sprintf("Connections are refused for now: %s", tun.Warning))
 	}
-	return t.Wait()
+	return tun.Wait()
 }
 
 // start opens the local port, and accepts connections until ctx ends.
@@ -152,11 +152,11 @@ func (f *portForwarder) forward(ctx context.Context, local net.Conn) {
 		f.notify(fmt.Sprintf("Refused a connection: %v", err))
 		return
 	}
-	t := f.current.Load()
-	if t == nil {
+	tun := f.current.Load()
+	if tun == nil {
 		return
 	}
-	remote, err := t.Dial(ctx)
+	remote, err := tun.Dial(ctx)
 	if errors.Is(err, client.ErrPortRefused) {
 		f.notify(fmt.Sprintf("Error: %v", err))
 	}

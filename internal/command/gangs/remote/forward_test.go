@@ -10,10 +10,10 @@ import (
 func TestParsePortPair(t *testing.T) {
 	for arg, want := range map[string]portPair{
 		"6006":      {local: 6006, remote: 6006},
-		"8000:6006": {local: 8000, remote: 6006, chosen: true},
-		"0:6006":    {remote: 6006, chosen: true},
-		":6006":     {remote: 6006, chosen: true},
-		// invalid
+		"8000:6006": {local: 8000, remote: 6006, localGiven: true},
+		"0:6006":    {remote: 6006, localGiven: true},
+		":6006":     {remote: 6006, localGiven: true},
+		// The remaining arguments are invalid.
 		"": {}, "0": {}, "65536": {}, "http": {}, "8000:": {}, "0.0.0.0:8000:6006": {},
 	} {
 		got, err := parsePortPair(arg)
@@ -32,8 +32,8 @@ func TestPortPair_ReplacesABusyPortUnlessChosen(t *testing.T) {
 	}
 	defer busy.Close()
 	port := busy.Addr().(*net.TCPAddr).Port
-	if _, err := (portPair{local: port, remote: 6006, chosen: true}).listen(remoteAgent); err == nil {
-		t.Error("a chosen port was replaced")
+	if _, err := (portPair{local: port, remote: 6006, localGiven: true}).listen(remoteAgent); err == nil {
+		t.Error("a busy port that the user gave was replaced, want an error")
 	}
 	other, err := portPair{local: port, remote: port}.listen(remoteAgent)
 	if err != nil {
@@ -41,7 +41,7 @@ func TestPortPair_ReplacesABusyPortUnlessChosen(t *testing.T) {
 	}
 	defer other.Close()
 	if !other.Addr().(*net.TCPAddr).IP.IsLoopback() {
-		t.Errorf("listening on %s", other.Addr())
+		t.Errorf("listening on %s, want a loopback address", other.Addr())
 	}
 }
 

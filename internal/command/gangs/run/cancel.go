@@ -48,17 +48,18 @@ func withInterruptGrace(ctx context.Context) (context.Context, context.CancelFun
 	}
 }
 
-// cancelOnInterrupt returns the exit code of work. If ctx ends first, it cancels the gang, or its whole array,
-// whatever work is doing. Nothing is printed before the request is under way, because that could block too.
+// cancelOnInterrupt runs work, and returns its exit code. If ctx ends first, it cancels the gang, or the gang's whole
+// array, even if work is blocked. It prints nothing until it has started the request to cancel, because printing
+// could block too.
 func (cmd *Command) cancelOnInterrupt(ctx context.Context, c *client.Client, g client.Gang, work func() int) int {
-	worked := make(chan struct{})
+	workDone := make(chan struct{})
 	var code int
 	go func() {
-		defer close(worked)
+		defer close(workDone)
 		code = work()
 	}()
 	select {
-	case <-worked:
+	case <-workDone:
 	case <-ctx.Done():
 	}
 	if ctx.Err() == nil {
@@ -70,7 +71,7 @@ func (cmd *Command) cancelOnInterrupt(ctx context.Context, c *client.Client, g c
 	outcome := make(chan error, 1)
 	go func() { outcome <- cmd.cancel(grace, c, g) }()
 	select {
-	case <-worked:
+	case <-workDone:
 	case <-time.After(unwindTimeout):
 	}
 	var err error
@@ -112,8 +113,8 @@ func (cmd *Command) reportCancel(ctx context.Context, c *client.Client, g client
 
 // reportEnded reports that the gang had finished its work before the cancel request arrived.
 func (cmd *Command) reportEnded(ctx context.Context, c *client.Client, g client.Gang) {
-	now, err := c.Gang(ctx, g.ID)
-	if err != nil || g.Array != nil || now.State != client.Finishing {
+	current, err := c.Gang(ctx, g.ID)
+	if err != nil || g.Array != nil || current.State != client.Finishing {
 		fmt.Fprintf(cmd.status.Err, "\n==> %s had already ended. To check it: gangd status %[1]s\n", view.GroupID(g))
 		return
 	}
@@ -123,12 +124,12 @@ func (cmd *Command) reportEnded(ctx context.Context, c *client.Client, g client.
 
 // suggestAfterCancel prints the commands that download or resume a cancelled gang's work, if the gang ever started.
 func (cmd *Command) suggestAfterCancel(ctx context.Context, c *client.Client, g client.Gang) {
-	now, err := c.Gang(ctx, g.ID)
-	if err != nil || now.Attempt == 0 {
+	current, err := c.Gang(ctx, g.ID)
+	if err != nil || current.Attempt == 0 {
 		return
 	}
 	fmt.Fprintf(cmd.status.Err, "    download  gangd download -partial %s PATH\n", view.GroupID(g))
-	if g.Array == nil && now.LatestCheckpoint() != nil {
+	if g.Array == nil && current.LatestCheckpoint() != nil {
 		fmt.Fprintf(cmd.status.Err, "    resume    gangd rerun -resume %s\n", g.ID)
 	}
 }

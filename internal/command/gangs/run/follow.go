@@ -34,7 +34,8 @@ func (cmd *Command) follow(ctx context.Context, c *client.Client, gangs []client
 		f.PrintStillRunning()
 		return cmdline.Fail(ctx, cmd.status, err)
 	}
-	return f.ExitCode(ctx, cmd.finish(ctx, c, ended))
+	code := cmd.finish(ctx, c, ended)
+	return f.ExitCode(ctx, code)
 }
 
 // finish downloads the results of gangs that have ended, and returns the exit code of the first that did not succeed.

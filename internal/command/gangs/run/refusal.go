@@ -20,7 +20,7 @@ func (cmd *Command) refuse(err error) int {
 		origin := cmd.options.Origin(fieldErr.Field)
 		hint := cmd.hint(fieldErr.Field)
 		if refused && refusal.Code == gang.Unschedulable && fieldErr.Field == "template" {
-			origin = "-memory or -cpu" // which replace the template's resources
+			origin = "-memory or -cpu" // these options replace the template's resources
 			hint = "To see what the nodes have: gangd nodes NAME"
 		}
 		text := fieldErr.Problem

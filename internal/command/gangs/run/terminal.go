@@ -101,8 +101,8 @@ func (cmd *Command) awaitForeground(ctx context.Context) error {
 
 // abandon cancels a gang whose terminal is lost, because a new attempt would have none.
 func (cmd *Command) abandon(ctx context.Context, c *client.Client, g client.Gang, cause error) int {
-	if now, err := c.Gang(ctx, g.ID); err == nil && now.Why != "" && now.State != client.Running {
-		cause = fmt.Errorf("the terminal has closed: %s", now.Why)
+	if current, err := c.Gang(ctx, g.ID); err == nil && current.Why != "" && current.State != client.Running {
+		cause = fmt.Errorf("the terminal has closed: %s", current.Why)
 	}
 	if _, err := c.Cancel(ctx, g.ID); err != nil && client.ErrorCode(err) != client.CodeEnded {
 		cmd.status.Warn("%s was not cancelled, but ends by itself without a terminal: %v", g.ID, err)

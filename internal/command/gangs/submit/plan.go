@@ -77,8 +77,8 @@ func showPlan(t *terminal.Terminal, p client.Plan) {
 	starts := [][]string{{"Gang", "GPUs", "Start", "End", "Warm", "Placement"}}
 	waits := [][]string{{"Gang", "Position", "Code", "Reason"}}
 	for i, g := range p.Gangs {
-		if insideArray(p.Gangs, i) {
-			if !insideArray(p.Gangs, i-1) {
+		if isElidedElement(p.Gangs, i) {
+			if !isElidedElement(p.Gangs, i-1) {
 				starts = append(starts, []string{"...", "", "", "", "", ""})
 			}
 			continue
@@ -103,7 +103,7 @@ func showPlan(t *terminal.Terminal, p client.Plan) {
 	fmt.Fprintln(t.Out, "Nothing was submitted. Times follow the gangs' estimates.")
 }
 
-func insideArray(gangs []client.PlannedGang, i int) bool {
+func isElidedElement(gangs []client.PlannedGang, i int) bool {
 	name, _, _ := strings.Cut(gangs[i].Name, "[")
 	sibling := func(j int) bool { return j >= 0 && j < len(gangs) && strings.HasPrefix(gangs[j].Name, name+"[") }
 	return sibling(i-shownElements) && sibling(i+shownElements)

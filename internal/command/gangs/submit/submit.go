@@ -27,16 +27,16 @@ type followOptions struct {
 	detach, asJSON bool
 	logs           bool
 	output         string
-	final          int // position of the gang whose artifact is downloaded
+	finalIndex     int // position of the gang whose artifact is downloaded
 }
 
 const logsUsage = "Stream the ranks' output to standard error."
 
-func (s *followOptions) check() error {
+func (o *followOptions) check() error {
 	switch {
-	case s.detach && s.output != "":
+	case o.detach && o.output != "":
 		return errors.New("-o cannot be used with -detach")
-	case s.detach && s.logs:
+	case o.detach && o.logs:
 		return errors.New("-logs cannot be used with -detach")
 	}
 	return nil
@@ -90,7 +90,7 @@ func (cmd *Command) Run(ctx context.Context, t *terminal.Terminal, c *client.Cli
 }
 
 func (cmd *Command) submit(ctx context.Context, t *terminal.Terminal, c *client.Client, path string) int {
-	s := cmd.followOptions
+	opts := cmd.followOptions
 	uploads := upload.NewUploader(ctx, c)
 	f, code := gangfile.Load(ctx, t, path, &cmd.inputs, uploads.Has)
 	if code != exit.OK {
@@ -100,14 +100,14 @@ func (cmd *Command) submit(ctx context.Context, t *terminal.Terminal, c *client.
 		fmt.Fprintln(t.Err, err)
 		return exit.Usage
 	}
-	s.final = finalGang(f.Specs)
-	if s.output != "" && s.final < 0 {
+	opts.finalIndex = finalGang(f.Specs)
+	if opts.output != "" && opts.finalIndex < 0 {
 		fmt.Fprintf(t.Err, "Error: -o requires a single gang, or a pipeline that ends in one, but %s defines %d\n", path, gang.CountGangs(f.Specs))
 		return exit.Usage
 	}
-	if s.output != "" { // check now, instead of after the gang has run
-		if err := fetch.CheckDestination(s.output, f.Job != nil); err != nil {
-			fmt.Fprintf(t.Err, "Error: cannot write to %s: %v\n", s.output, err)
+	if opts.output != "" { // check now, instead of after the gang has run
+		if err := fetch.CheckDestination(opts.output, f.Job != nil); err != nil {
+			fmt.Fprintf(t.Err, "Error: cannot write to %s: %v\n", opts.output, err)
 			return exit.Usage
 		}
 	}
@@ -121,17 +121,17 @@ func (cmd *Command) submit(ctx context.Context, t *terminal.Terminal, c *client.
 	if err != nil {
 		return gangfile.Fail(ctx, t, err, path, f)
 	}
-	if s.detach {
-		return view.PrintIDs(t, accepted, s.asJSON)
+	if opts.detach {
+		return view.PrintIDs(t, accepted, opts.asJSON)
 	}
-	return followGangs(ctx, t, c, accepted, s)
+	return followGangs(ctx, t, c, accepted, opts)
 }
 
 // followGangs follows the gangs until they end, and returns the exit code.
-func followGangs(ctx context.Context, t *terminal.Terminal, c *client.Client, accepted client.Gangs, s followOptions) int {
-	f := follow.New(t, c, accepted.Gangs, s.asJSON)
-	f.Downloads = s.output != ""
-	if s.logs {
+func followGangs(ctx context.Context, t *terminal.Terminal, c *client.Client, accepted client.Gangs, opts followOptions) int {
+	f := follow.New(t, c, accepted.Gangs, opts.asJSON)
+	f.Downloads = opts.output != ""
+	if opts.logs {
 		f.SelectLogs(accepted.Gangs)
 	}
 	ended, err := f.Run(ctx)
@@ -139,30 +139,31 @@ func followGangs(ctx context.Context, t *terminal.Terminal, c *client.Client, ac
 		f.PrintStillRunning()
 		return cmdline.Fail(ctx, t, err)
 	}
-	return f.ExitCode(ctx, reportOutcome(ctx, t, f, ended, s))
+	code := reportOutcome(ctx, t, f, ended, opts)
+	return f.ExitCode(ctx, code)
 }
 
 // reportOutcome reports the gangs that have ended, downloads the result, and returns the exit code.
-func reportOutcome(ctx context.Context, t *terminal.Terminal, f *follow.Follower, ended []client.Gang, s followOptions) int {
-	if s.asJSON {
+func reportOutcome(ctx context.Context, t *terminal.Terminal, f *follow.Follower, ended []client.Gang, opts followOptions) int {
+	if opts.asJSON {
 		t.PrintJSON(client.Gangs{Gangs: ended, Total: len(ended)})
 	}
 	for _, g := range ended {
 		if g.State != client.Succeeded {
-			if !s.asJSON {
+			if !opts.asJSON {
 				logstream.ShowTraceback(ctx, t, f.Client, g, f.FormatFailure)
 			}
 			return exit.Refused
 		}
 	}
-	if s.output == "" {
+	if opts.output == "" {
 		return exit.OK
 	}
-	written, err := fetch.SubmitResult(ctx, t, f.Client, ended[s.final], s.output)
+	written, err := fetch.SubmitResult(ctx, t, f.Client, ended[opts.finalIndex], opts.output)
 	if err != nil {
 		return cmdline.Fail(ctx, t, err)
 	}
-	if !s.asJSON {
+	if !opts.asJSON {
 		fmt.Fprintf(t.Out, "    saved     %s\n", written)
 	}
 	return exit.OK

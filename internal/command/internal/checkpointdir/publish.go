@@ -36,7 +36,7 @@ func (s *Staging) Publish(ctx context.Context, files []client.CheckpointFile) (o
 	if err != nil {
 		return nil, err
 	}
-	b := builder{Staging: s, ctx: ctx, allowed: tree.Mode().Perm(), linked: make(map[string]bool), regular: make(map[string]bool)}
+	b := builder{Staging: s, ctx: ctx, allowedPerm: tree.Mode().Perm(), linkedDigests: make(map[string]bool), regularPaths: make(map[string]bool)}
 	// All directories exist before any link does, so nothing is written through a link.
 	for _, pass := range []func(string, client.CheckpointFile) error{b.makeParents, b.create, b.setAttributes} {
 		for _, f := range kept {
@@ -52,14 +52,16 @@ func (s *Staging) Publish(ctx context.Context, files []client.CheckpointFile) (o
 	return omitted, nil
 }
 
-// builder fills the tree. Its methods take an entry and its name in the staging directory.
+// builder creates the checkpoint's directory tree from the staged files. Its methods take an entry of the checkpoint,
+// and the entry's name in the staging directory.
 type builder struct {
 	*Staging
 	ctx context.Context
-	// allowed are the permissions that the umask leaves.
-	allowed fs.FileMode
-	// linked has the digests of the staged files that are in the tree, and regular the paths of its files.
-	linked, regular map[string]bool
+	// allowedPerm holds the permission bits that the umask does not clear.
+	allowedPerm fs.FileMode
+	// linkedDigests holds the digests of the staged files that are already linked into the tree. regularPaths holds
+	// the paths of the tree's regular files.
+	linkedDigests, regularPaths map[string]bool
 }
 
 func (b builder) makeParents(name string, f client.CheckpointFile) error {
@@ -78,16 +80,16 @@ func (b builder) create(name string, f client.CheckpointFile) error {
 		return nil
 	case f.Type == client.FileSymlink:
 		return b.root.Symlink(f.Target, name)
-	case f.Type == client.FileHardLink && b.regular[f.Target]:
+	case f.Type == client.FileHardLink && b.regularPaths[f.Target]:
 		return b.link(path.Join(treeName, f.Target), name)
 	case f.Type != client.FileRegular:
 		return fmt.Errorf("invalid entry of type %q", f.Type)
 	}
-	b.regular[f.Path] = true
-	if b.linked[f.SHA256] {
+	b.regularPaths[f.Path] = true
+	if b.linkedDigests[f.SHA256] {
 		return b.copy(f.SHA256, name) // equal files stay separate files
 	}
-	b.linked[f.SHA256] = true
+	b.linkedDigests[f.SHA256] = true
 	return b.link(f.SHA256, name)
 }
 
@@ -109,7 +111,7 @@ func (b builder) copy(source, name string) error {
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(to, meteredFile{b.ctx, from, &b.done})
+	_, err = io.Copy(to, meteredFile{b.ctx, from, &b.doneBytes})
 	return errors.Join(err, to.Sync(), to.Close())
 }
 
@@ -119,7 +121,7 @@ func (b builder) setAttributes(name string, f client.CheckpointFile) error {
 	if err != nil || f.Type == client.FileSymlink {
 		return err
 	}
-	mode := fs.FileMode(f.Mode) & b.allowed
+	mode := fs.FileMode(f.Mode) & b.allowedPerm
 	if f.Type == client.FileDirectory {
 		mode |= 0o700 // otherwise an interrupted tree could not be deleted
 	}

@@ -32,17 +32,17 @@ const (
 	stagingSuffix = destination.StagingPrefix + "partial"
 	partSuffix    = ".part"
 	treeName      = "tree"
-	// transfers is how many files are fetched concurrently.
-	transfers = 8
+	// maxTransfers is how many files are fetched concurrently.
+	maxTransfers = 8
 )
 
 // Staging is a download in progress.
 type Staging struct {
-	target      string
-	path        string
-	root        *os.Root
-	lock        *os.File
-	done, total atomic.Int64
+	target                string
+	path                  string
+	root                  *os.Root
+	lock                  *os.File
+	doneBytes, totalBytes atomic.Int64
 }
 
 // Source completes and verifies the local copy of a file, like Client.DownloadCheckpointFile.
@@ -86,7 +86,7 @@ func isOwnDirectory(path string) bool {
 func (s *Staging) Path() string { return s.path }
 
 // Progress returns the bytes that the current Fetch has so far, and their total.
-func (s *Staging) Progress() (done, total int64) { return s.done.Load(), s.total.Load() }
+func (s *Staging) Progress() (done, total int64) { return s.doneBytes.Load(), s.totalBytes.Load() }
 
 // Close keeps an unpublished download, so that the next Open can continue it.
 func (s *Staging) Close() {
@@ -96,13 +96,13 @@ func (s *Staging) Close() {
 
 // Fetch stages the contents of files, and deletes all others.
 func (s *Staging) Fetch(ctx context.Context, files []client.CheckpointFile, from Source) error {
-	s.done.Store(0)
-	s.total.Store(0)
+	s.doneBytes.Store(0)
+	s.totalBytes.Store(0)
 	contents := make(map[string]client.CheckpointFile)
 	for _, f := range files {
 		if _, known := contents[f.SHA256]; !known && f.Type == client.FileRegular {
 			contents[f.SHA256] = f
-			s.total.Add(f.Bytes)
+			s.totalBytes.Add(f.Bytes)
 		}
 	}
 	staged, err := fs.ReadDir(s.root.FS(), ".")
@@ -115,7 +115,7 @@ func (s *Staging) Fetch(ctx context.Context, files []client.CheckpointFile, from
 		return err
 	}
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(transfers)
+	group.SetLimit(maxTransfers)
 	for _, f := range contents {
 		group.Go(func() error { return s.fetchFile(ctx, f, from) })
 	}
@@ -127,7 +127,7 @@ func (s *Staging) fetchFile(ctx context.Context, f client.CheckpointFile, from S
 		return err
 	}
 	if info, err := s.root.Lstat(f.SHA256); err == nil && info.Size() == f.Bytes {
-		s.done.Add(f.Bytes)
+		s.doneBytes.Add(f.Bytes)
 		return nil
 	}
 	name := f.SHA256 + partSuffix
@@ -135,7 +135,7 @@ func (s *Staging) fetchFile(ctx context.Context, f client.CheckpointFile, from S
 	if err != nil {
 		return err
 	}
-	err = from(ctx, f, meteredFile{ctx, part, &s.done})
+	err = from(ctx, f, meteredFile{ctx, part, &s.doneBytes})
 	if err == nil {
 		err = part.Sync() // the next download trusts the final name, also after a crash
 	}

@@ -16,7 +16,7 @@ import (
 
 type files = []client.CheckpointFile
 
-// file uses the content as its digest.
+// file returns the entry of a regular file. Its digest is the content itself, so that fetch can serve it.
 func file(name, text string) client.CheckpointFile {
 	return client.CheckpointFile{Path: name, Type: client.FileRegular, Mode: 0o644, SHA256: text, Bytes: int64(len(text))}
 }
@@ -39,7 +39,7 @@ func open(t *testing.T, target string) *Staging {
 	return s
 }
 
-// fetch returns the number of bytes that were missing.
+// fetch stages the files of a list, and returns the number of bytes that were missing.
 func fetch(t *testing.T, s *Staging, list files) int64 {
 	var sent atomic.Int64
 	must(t, s.Fetch(t.Context(), list, func(_ context.Context, f client.CheckpointFile, local io.ReadWriter) error {
@@ -76,7 +76,7 @@ func TestOpen_RefusesTargetInUse(t *testing.T) {
 	must(t, os.Symlink(full, filepath.Join(full, "linked"+stagingSuffix)))
 	for _, target := range []string{busy, full, filepath.Join(full, "file"), filepath.Join(full, "linked")} {
 		if _, err := Open(target); err == nil {
-			t.Errorf("%s was accepted", target)
+			t.Errorf("Open accepted the target %s, want an error", target)
 		}
 	}
 }
@@ -100,7 +100,7 @@ func TestPublish_SetsAttributesOfEachEntry(t *testing.T) {
 		}
 	}
 	if _, err := os.Lstat(filepath.Join(target, "d/out")); err == nil || len(omitted) != 1 {
-		t.Errorf("omitted: %v", omitted)
+		t.Errorf("omitted %v, want only the link d/out", omitted)
 	}
 }
 
@@ -134,6 +134,6 @@ func TestPublish_AppliesTheUmask(t *testing.T) {
 	info, err := os.Stat(filepath.Join(target, "model.pt"))
 	must(t, err)
 	if info.Mode() != 0o600 {
-		t.Errorf("its mode is %v", info.Mode())
+		t.Errorf("the file's mode is %v, want 0600", info.Mode())
 	}
 }

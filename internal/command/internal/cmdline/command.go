@@ -138,7 +138,7 @@ func (a *Adapter) parse(args []string) ([]string, error) {
 	return append(rest, tail...), err
 }
 
-// normalizeOptions applies normalize to the leading options, but not to their values.
+// normalizeOptions applies Description.Normalize to the leading options, but not to their values.
 func (a *Adapter) normalizeOptions(args []string) []string {
 	args = slices.Clone(args)
 	for i := 0; i < len(args) && strings.HasPrefix(args[i], "-") && strings.Trim(args[i], "-") != ""; i++ {

@@ -9,11 +9,11 @@ import (
 // StringList is a flag.Value for an option that may be repeated.
 type StringList []string
 
-func (p *StringList) String() string { return strings.Join(*p, ", ") }
+func (l *StringList) String() string { return strings.Join(*l, ", ") }
 
 // Set appends a value.
-func (p *StringList) Set(path string) error {
-	*p = append(*p, path)
+func (l *StringList) Set(value string) error {
+	*l = append(*l, value)
 	return nil
 }
 

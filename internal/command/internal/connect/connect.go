@@ -25,26 +25,26 @@ type Connector struct {
 }
 
 // Declare declares -address.
-func (o *Connector) Declare(flags *flag.FlagSet) {
-	flags.StringVar(&o.Address, "address", "", "The `URL` of a gangd agent. Default: GANGD_ADDR, or "+client.DefaultAddress+".")
+func (conn *Connector) Declare(flags *flag.FlagSet) {
+	flags.StringVar(&conn.Address, "address", "", "The `URL` of a gangd agent. Default: GANGD_ADDR, or "+client.DefaultAddress+".")
 }
 
 // Connect returns a client with the token and TLS settings of the environment. Call it after the flags are parsed.
-func (o *Connector) Connect(ctx context.Context, t *terminal.Terminal) (*client.Client, error) {
+func (conn *Connector) Connect(ctx context.Context, t *terminal.Terminal) (*client.Client, error) {
 	token, err := Token(t)
 	if token == "" && err == nil {
-		token, err = nomadToken(t, o.Address)
+		token, err = nomadToken(t, conn.Address)
 	}
 	if err != nil {
 		return nil, err
 	}
 	// Without a server name, net/http verifies the host of the address.
-	secure, err := tlsconfig.Files{CA: t.Getenv("GANGD_CACERT")}.Client(t.Getenv("GANGD_TLS_SERVER_NAME"))
+	tlsConfig, err := tlsconfig.Files{CA: t.Getenv("GANGD_CACERT")}.Client(t.Getenv("GANGD_TLS_SERVER_NAME"))
 	if err != nil {
 		return nil, fmt.Errorf("GANGD_CACERT: %w", err)
 	}
 	config := client.Config{
-		Address: cmp.Or(o.Address, t.Getenv("GANGD_ADDR"), client.DefaultAddress), Token: token, TLS: secure,
+		Address: cmp.Or(conn.Address, t.Getenv("GANGD_ADDR"), client.DefaultAddress), Token: token, TLS: tlsConfig,
 		RetryTimeout: cmp.Or(t.RetryTimeout, -1), UserAgent: "gangd/" + buildinfo.Version,
 	}
 	if token == "" {
@@ -70,14 +70,14 @@ func Hint(err error) string {
 		return "Set GANGD_TLS_SERVER_NAME to a name in the agent's certificate."
 	case errors.Is(err, http.ErrSchemeMismatch), errors.As(err, new(tls.RecordHeaderError)):
 		return "The agent may not have TLS enabled. Try an http:// address."
-	case timedOutConnected(err):
+	case timedOutAfterConnect(err):
 		return "The agent accepted the connection, but did not answer in time. Check its log, or run \"gangd doctor -config FILE\" on its host."
 	}
 	return `Set the address with -address or GANGD_ADDR, start an agent with "gangd agent", or start a dev cluster with "gangd dev".`
 }
 
-// timedOutConnected reports whether a request timed out after its connection was established.
-func timedOutConnected(err error) bool {
+// timedOutAfterConnect reports whether a request timed out after its connection was established.
+func timedOutAfterConnect(err error) bool {
 	op, _ := errors.AsType[*net.OpError](err)
 	timeout, _ := errors.AsType[net.Error](err)
 	return timeout != nil && timeout.Timeout() && (op == nil || op.Op == "read" || op.Op == "write")

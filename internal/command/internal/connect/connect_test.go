@@ -26,6 +26,6 @@ func TestHint_DistinguishesASlowAgentFromAnUnreachableOne(t *testing.T) {
 	}
 	unreachable := &client.ConnectionError{Err: &net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded}}
 	if hint := Hint(unreachable); !strings.Contains(hint, "GANGD_ADDR") {
-		t.Errorf("a dial timeout: %s", hint)
+		t.Errorf("the hint for a dial timeout does not mention GANGD_ADDR: %s", hint)
 	}
 }

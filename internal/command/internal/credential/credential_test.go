@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/auth"
 )
 
-// samples are generated when the test runs, so that the repository holds no key.
+// samples holds keys and a token. They are generated when the test runs, so that the repository holds no key.
 type samples struct{ der, pem, public, token string }
 
 func newSamples(t *testing.T) samples {
@@ -47,7 +47,7 @@ func TestExamine_WellKnownNames(t *testing.T) {
 		team.token node.consul.token ca.key hf_token.txt api_key.txt secret.txt password.txt
 		kubeconfig .databrickscfg .modal.toml terraform.tfstate terraform.tfstate.backup`) {
 		if !isFound(name, "made-up\n") {
-			t.Errorf("%s was not found", name)
+			t.Errorf("%s was not recognized as a credential", name)
 		}
 	}
 }
@@ -99,12 +99,12 @@ func TestExamine_Content(t *testing.T) {
 		wide, _ := utf16.String(content)
 		for form, saved := range map[string]string{"plain": content, "BOM and CRLF": "\ufeff" + strings.ReplaceAll(content, "\n", "\r\n"), "UTF-16": wide} {
 			if !isFound(name, saved) {
-				t.Errorf("%s (%s) was not found", name, form)
+				t.Errorf("%s (%s) was not recognized as a credential", name, form)
 			}
 		}
 	}
 	if !isFound("key.bin", s.der) {
-		t.Error("a key in DER was not found")
+		t.Error("a key in DER format was not recognized as a credential")
 	}
 }
 
@@ -163,7 +163,7 @@ func TestExamine_AcceptsCorrectProjects(t *testing.T) {
 		"web/node_modules/a/.env":                                 "made-up",
 	} {
 		if isFound(name, content) {
-			t.Errorf("%s was taken for a credential", name)
+			t.Errorf("%s was mistaken for a credential", name)
 		}
 	}
 }

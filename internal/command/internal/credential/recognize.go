@@ -31,7 +31,8 @@ var (
 	dotenvName = regexp.MustCompile(`^\.env([._~-].*)?$`)
 	// publicName matches examples, encrypted copies, and the public half of a key pair.
 	publicName = regexp.MustCompile(`(^|[._-])(example|sample|template|defaults|schema|gpg|enc|pub|public|truststore|known_hosts|authorized_keys)($|[._-])|\.dist$`)
-	// settingsName matches a name, without its formatExtension, that is also used for other things, so the content decides.
+	// settingsName matches the names, without their formatExtension, that both credentials and harmless settings
+	// files use. For such a file, the content decides whether it is a credential.
 	settingsName = regexp.MustCompile(`(^|[._-])((set)?env|npmrc|clearml|token|(api)?keys?)$|^\.env[._-]|` +
 		`(^|[._-])(secrets?|credentials?|creds|passwords?)([_-][^.]*|\.(local|dev|prod))?$|\.googleusercontent\.com$`)
 	// formatExtension matches the formats of settings. Source code is not among them.

@@ -31,7 +31,7 @@ func TestPublish_ToNewAndEmptyDirectories(t *testing.T) {
 			_, err = os.Stat(filepath.Join(path, "runs/model"))
 			must(t, err)
 			if entries, _ := os.ReadDir(path); len(entries) != 1 {
-				t.Errorf("it has %v", entries)
+				t.Errorf("the destination contains %v, want only runs", entries)
 			}
 		})
 	}
@@ -42,7 +42,7 @@ func TestPublish_OverwritesNothing(t *testing.T) {
 	must(t, os.CopyFS(".", fstest.MapFS{"tree/model": {}, "full/model": {}}))
 	for _, path := range []string{"full", "full/model"} {
 		if err := Publish("tree", path); !errors.Is(err, ErrOccupied) {
-			t.Errorf("%s: %v", path, err)
+			t.Errorf("%s: got %v, want ErrOccupied", path, err)
 		}
 	}
 }

@@ -28,17 +28,17 @@ func (d *Downloader) CheckpointByID(ctx context.Context, c *client.Client, prefi
 		return err
 	}
 	if found.Array != nil {
-		return d.arrayCheckpoints(ctx, c, *found.Array, path)
+		return d.writeArrayCheckpoints(ctx, c, *found.Array, path)
 	}
 	id, err := found.GangID()
 	if err != nil {
 		return err
 	}
-	return d.checkpoint(ctx, c, client.Gang{ID: id}, path)
+	return d.writeCheckpoint(ctx, c, client.Gang{ID: id}, path)
 }
 
-// checkpoint downloads a gang's checkpoint, and prints which one it was.
-func (d *Downloader) checkpoint(ctx context.Context, c *client.Client, g client.Gang, path string) error {
+// writeCheckpoint downloads a gang's checkpoint, and prints which one it was.
+func (d *Downloader) writeCheckpoint(ctx context.Context, c *client.Client, g client.Gang, path string) error {
 	saved, err := downloadCheckpoint(ctx, d.Terminal, c, g, path)
 	if err != nil {
 		return err
@@ -53,14 +53,14 @@ func (d *Downloader) checkpoint(ctx context.Context, c *client.Client, g client.
 	return nil
 }
 
-// arrayCheckpoints writes the checkpoint of each element that has one to dir/INDEX.
-func (d *Downloader) arrayCheckpoints(ctx context.Context, c *client.Client, a client.Array, dir string) error {
+// writeArrayCheckpoints writes the checkpoint of each element that has one to dir/INDEX.
+func (d *Downloader) writeArrayCheckpoints(ctx context.Context, c *client.Client, a client.Array, dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
 	var lacking []int
 	for _, g := range a.Gangs {
-		err := d.checkpoint(ctx, c, g, filepath.Join(dir, strconv.Itoa(g.Array.Index)))
+		err := d.writeCheckpoint(ctx, c, g, filepath.Join(dir, strconv.Itoa(g.Array.Index)))
 		if client.ErrorCode(err) == client.CodeNoArtifact {
 			lacking = append(lacking, g.Array.Index)
 		} else if err != nil {

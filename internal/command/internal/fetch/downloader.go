@@ -36,7 +36,8 @@ func (d *Downloader) ByID(ctx context.Context, c *client.Client, prefix, path st
 	} else if found.Array != nil {
 		return d.Array(ctx, c, *found.Array, path)
 	} else if found.Video != nil {
-		return d.report(found.Video.ID, path, downloadVideo(ctx, c, *found.Video, path))
+		err := downloadVideo(ctx, c, *found.Video, path)
+		return d.report(found.Video.ID, path, err)
 	}
 	id, err := found.GangID()
 	if err != nil {
@@ -50,7 +51,8 @@ func (d *Downloader) ByID(ctx context.Context, c *client.Client, prefix, path st
 	case err != nil:
 		return err
 	case g.State == client.Succeeded && (d.Attempt == 0 || d.Attempt == g.Attempt):
-		return d.report(id, path, d.result(ctx, c, g, path))
+		err := d.writeResult(ctx, c, g, path)
+		return d.report(id, path, err)
 	case !g.State.Terminal() && d.Attempt == 0:
 		hint := checkpointHint(g)
 		if len(g.PartialAttempts) > 0 {
@@ -58,7 +60,8 @@ func (d *Downloader) ByID(ctx context.Context, c *client.Client, prefix, path st
 		}
 		return fmt.Errorf("%s is %s and has no output yet%s", id, g.State, hint)
 	}
-	if err := d.report(id, path, d.partial(ctx, c, g, path)); err != nil || d.AcceptPartial || d.Attempt != 0 {
+	writeErr := d.writePartial(ctx, c, g, path)
+	if err := d.report(id, path, writeErr); err != nil || d.AcceptPartial || d.Attempt != 0 {
 		return err
 	}
 	return fmt.Errorf("the output is partial, so the exit code is 1. The files are in %s, and need no second download; -partial changes only the exit code", path)
@@ -95,8 +98,8 @@ func (d *Downloader) awaitEnd(ctx context.Context, c *client.Client, g client.Ga
 	return c.Wait(ctx, g.ID)
 }
 
-// result writes the output of a gang that has succeeded.
-func (d *Downloader) result(ctx context.Context, c *client.Client, g client.Gang, path string) error {
+// writeResult writes the output of a gang that has succeeded.
+func (d *Downloader) writeResult(ctx context.Context, c *client.Client, g client.Gang, path string) error {
 	view.WarnAboutOutput(d.Terminal, g, view.OutputNotes(g))
 	err := downloadOutput(ctx, d.Terminal, c, g, d.Attempt, path)
 	if errors.Is(err, errNoOutput) {
@@ -105,8 +108,8 @@ func (d *Downloader) result(ctx context.Context, c *client.Client, g client.Gang
 	return err
 }
 
-// partial writes the output of attempts that did not succeed.
-func (d *Downloader) partial(ctx context.Context, c *client.Client, g client.Gang, path string) error {
+// writePartial writes the output of attempts that did not succeed.
+func (d *Downloader) writePartial(ctx context.Context, c *client.Client, g client.Gang, path string) error {
 	if g.OutputWarning != "" {
 		view.WarnAboutOutput(d.Terminal, g, []string{g.OutputWarning})
 	}
@@ -133,7 +136,7 @@ func (d *Downloader) Array(ctx context.Context, c *client.Client, a client.Array
 			view.WarnAboutOutput(d.Terminal, g, view.OutputNotes(g))
 			err = downloadOutput(ctx, d.Terminal, c, g, 0, path)
 		case g.State.Terminal() && g.Attempt > 0:
-			err = d.partial(ctx, c, g, path+".partial")
+			err = d.writePartial(ctx, c, g, path+".partial")
 		}
 		switch {
 		case errors.Is(err, errIncomplete):

@@ -16,7 +16,7 @@ func TestCheckDestination(t *testing.T) {
 	if err := os.CopyFS(".", fstest.MapFS{"full/file": {}, "empty": {Mode: os.ModeDir}}); err != nil {
 		t.Fatal(err)
 	}
-	for path, want := range map[string][2]bool{ // usable for any output, and for a directory
+	for path, want := range map[string][2]bool{ // whether the path is usable for any output, and for a directory
 		"new": {true, true}, "new/": {true, true}, "empty": {true, true}, "full/file": {true, false},
 		"full": {}, ".": {}, "full/file/new": {},
 	} {
@@ -25,7 +25,7 @@ func TestCheckDestination(t *testing.T) {
 		}
 	}
 	if entries, _ := os.ReadDir("."); len(entries) != 2 {
-		t.Errorf("the checks left %v", entries)
+		t.Errorf("after the checks the directory contains %v, want only the two original entries", entries)
 	}
 }
 

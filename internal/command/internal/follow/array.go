@@ -14,8 +14,8 @@ import (
 
 const (
 	arrayPollInterval = time.Second
-	// arrayRetryFactor times the retry timeout of a request is how long polling may fail. By default that is a minute,
-	// as for the watch of a single gang.
+	// arrayRetryFactor multiplies the retry timeout of a request, to give how long the polling of an array may keep
+	// failing. By default the result is a minute, as for the watch of a single gang.
 	arrayRetryFactor = 4
 )
 
@@ -55,16 +55,16 @@ func (f *Follower) applyArray(g *followedGang, a client.Array) bool {
 	g.elements = a.Gangs
 	g.ended = a.State.Terminal()
 	reason := arrayWaitReason(a)
-	now := phase{why: view.CountsText(a), reason: stableReason(reason)}
+	current := phase{why: view.CountsText(a), reason: stableReason(reason)}
 	if !g.ended {
-		if now != g.printedPhase {
-			g.printedPhase = now
-			f.printStatus(g, view.WithReason(now.why, reason))
+		if current != g.printedPhase {
+			g.printedPhase = current
+			f.printStatus(g, view.WithReason(current.why, reason))
 		}
 		f.warnAboutPreemption(g)
 		return false
 	}
-	f.print("==> %s %s: %s", a.ID, a.State, now.why)
+	f.print("==> %s %s: %s", a.ID, a.State, current.why)
 	for _, element := range a.Gangs {
 		if element.State == a.State && a.State != client.Succeeded {
 			f.print("    first     %s: %s", element.ID, element.Why)

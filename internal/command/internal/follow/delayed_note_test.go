@@ -16,7 +16,7 @@ func TestMemberZeroNote_ShownOnceIfWorkersRemain(t *testing.T) {
 		want int
 	}{
 		"workers remain":     {waiting, 1},
-		"they end too":       {client.Gang{Spec: waiting.Spec, Lanes: make([]client.MemberStatus, 2)}, 0},
+		"workers end too":    {client.Gang{Spec: waiting.Spec, Lanes: make([]client.MemberStatus, 2)}, 0},
 		"ends with member 0": {client.Gang{Spec: &client.Spec{EndWithMemberZero: true}, Lanes: waiting.Lanes}, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {

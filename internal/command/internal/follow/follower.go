@@ -35,28 +35,31 @@ type Follower struct {
 	logsErr error
 	// logLimits is shared by the streams of all gangs.
 	logLimits *logstream.Limits
-	// tracebacks is the set of tracebacks that have been shown, without their runDetails.
+	// tracebacks is the set of tracebacks that have been shown. The parts that match runDetails are removed from its
+	// keys, so that the same error in another attempt counts as shown.
 	tracebacks sync.Map
 	// Downloads is set if the command downloads the output itself, so the download command is not suggested.
 	Downloads bool
-	// drawn is set while the cursor is on the live line.
-	drawn bool
+	// liveLineDrawn is set while the cursor is on the live line.
+	liveLineDrawn bool
 }
 
 // followedGang holds the last known state of a gang or array, and what has been printed about it.
 type followedGang struct {
 	client.Gang
-	lastLine time.Time // when printStatus was last called
+	lastLineAt time.Time // when printStatus was last called
 	// updatedAt is when the last update arrived.
 	updatedAt time.Time
-	// printedPhase is the phase of the last status line. Without a live line, tenths is the progress that was last
-	// printed, and stage is the last printed stage after the final step.
+	// printedPhase is the phase that the last status line showed.
+	//
+	// tenths and stage are used only without a live line. tenths is the last printed progress, in tenths of all
+	// steps. stage is the last stage that was printed after the final step.
 	printedPhase phase
 	tenths       int
 	stage        string
 	ended        bool
-	// stops counts the ended attempts that need no further line.
-	stops int
+	// reportedAttempts counts the ended attempts that need no further line.
+	reportedAttempts int
 	// warning is the last checkpoint warning that was printed.
 	warning string
 	// idleWarning is the last idle warning that was printed.
@@ -73,7 +76,7 @@ type phase struct {
 	state  client.State
 	code   client.WaitCode
 	why    string
-	reason string // from stableReason
+	reason string // the result of stableReason
 }
 
 // varyingDetails matches a gang's ID, or a number with its unit and the word whose form depends on it.
@@ -99,7 +102,7 @@ func New(t *terminal.Terminal, c *client.Client, gangs []client.Gang, quiet bool
 			g.Progress = nil
 			g.Reason = ""
 		}
-		f.gangs = append(f.gangs, &followedGang{Gang: g, stops: endedAttempts(g)})
+		f.gangs = append(f.gangs, &followedGang{Gang: g, reportedAttempts: endedAttempts(g)})
 	}
 	return f
 }
@@ -135,7 +138,7 @@ func (f *Follower) Run(ctx context.Context) ([]client.Gang, error) {
 			} else if u.notice != "" && ctx.Err() == nil {
 				f.erase()
 				fmt.Fprintln(f.t.Err, display.CleanLines(u.notice))
-			} else if f.apply(u) {
+			} else if ended := f.apply(u); ended {
 				remaining--
 			}
 			f.draw()
@@ -256,8 +259,8 @@ func (f *Follower) apply(u update) bool {
 		f.PrintOutcome(g.Gang)
 		return true
 	}
-	if now := phaseOf(g.Gang); now != g.printedPhase {
-		g.printedPhase = now
+	if current := phaseOf(g.Gang); current != g.printedPhase {
+		g.printedPhase = current
 		if f.Program == nil || !isRoutine(g.Gang) {
 			f.printStatus(g, view.ChangeText(g.Gang))
 		}
@@ -265,18 +268,18 @@ func (f *Follower) apply(u update) bool {
 	f.warnAboutCheckpoint(g)
 	f.warnAboutIdleGPUs(g)
 	f.warnAboutPreemption(g)
-	f.plainProgress(g)
-	f.plainDownload(g)
+	f.printPlainProgress(g)
+	f.printPlainDownload(g)
 	return false
 }
 
 // explainStop prints why an attempt ended. Events are coalesced, so the state that has this reason may have been
 // skipped.
 func (f *Follower) explainStop(g *followedGang, next client.Gang) {
-	if endedAttempts(next) <= g.stops {
+	if endedAttempts(next) <= g.reportedAttempts {
 		return
 	}
-	g.stops = endedAttempts(next)
+	g.reportedAttempts = endedAttempts(next)
 	if view.IsRetrying(next) && !strings.Contains(view.ChangeText(next), next.Why) {
 		f.printStatus(g, "last attempt ended: "+next.Why)
 	}
@@ -343,9 +346,9 @@ func (f *Follower) warnAboutPreemption(g *followedGang) {
 	}
 }
 
-// plainProgress prints progress if there is no live line: at every tenth of the steps, and at each stage after the last
-// step. Decoding a video can take as long as generating it.
-func (f *Follower) plainProgress(g *followedGang) {
+// printPlainProgress prints progress if there is no live line. It prints at every tenth of the steps. It also prints
+// at each stage after the last step, because decoding a video can take as long as generating it.
+func (f *Follower) printPlainProgress(g *followedGang) {
 	if f.t.Live || g.State != client.Running || !view.HasSteps(g.Progress) {
 		return
 	}
@@ -364,7 +367,7 @@ func (f *Follower) plainProgress(g *followedGang) {
 
 // printStatus prints a line about a gang, with the gang's age. It includes the ID only if several gangs are followed.
 func (f *Follower) printStatus(g *followedGang, line string) {
-	g.lastLine = f.t.Now()
+	g.lastLineAt = f.t.Now()
 	id := ""
 	if len(f.gangs) > 1 {
 		width := 0
@@ -427,7 +430,7 @@ func timeBreakdown(g client.Gang) string {
 	}
 	text := " after " + display.Duration(display.UnixMilli(at.Ended).Sub(display.UnixMilli(g.Accepted)))
 	if n := len(g.Attempts); g.State == client.Failed && n > 0 && g.Attempts[n-1].N == g.Attempt && g.Attempts[n-1].Ended > at.Started {
-		at.Ended = min(at.Ended, g.Attempts[n-1].Ended) // it may have waited for a lost node since
+		at.Ended = min(at.Ended, g.Attempts[n-1].Ended) // exclude the time that the gang then spent waiting for a lost node
 	}
 	if at.Decided == 0 || at.Started == 0 {
 		return text
@@ -466,7 +469,7 @@ func (f *Follower) draw() {
 	}
 	if text := f.liveText(); text != "" {
 		fmt.Fprint(f.t.Out, display.Ellipsis(display.Clean(text), max(f.t.Width()-1, 0)))
-		f.drawn = true
+		f.liveLineDrawn = true
 	}
 }
 
@@ -478,9 +481,9 @@ func (f *Follower) erase() {
 
 // eraseStatus erases the live line.
 func (f *Follower) eraseStatus() {
-	if f.drawn {
+	if f.liveLineDrawn {
 		f.t.EraseLine()
-		f.drawn = false
+		f.liveLineDrawn = false
 	}
 }
 
@@ -520,9 +523,9 @@ func (f *Follower) liveText() string {
 	return strings.Join(parts, " | ")
 }
 
-// plainDownload repeats the wait reason of a gang whose nodes are downloading its files, if there is no live line.
-func (f *Follower) plainDownload(g *followedGang) {
-	if !f.t.Live && g.State == client.Queued && string(g.Code) == string(client.WaitWeights) && g.Reason != "" && f.t.Now().Sub(g.lastLine) >= imageimport.LogInterval {
+// printPlainDownload repeats the wait reason of a gang whose nodes are downloading its files, if there is no live line.
+func (f *Follower) printPlainDownload(g *followedGang) {
+	if !f.t.Live && g.State == client.Queued && string(g.Code) == string(client.WaitWeights) && g.Reason != "" && f.t.Now().Sub(g.lastLineAt) >= imageimport.LogInterval {
 		f.printStatus(g, g.Reason)
 	}
 }

@@ -82,7 +82,7 @@ func TestFollower_PrintsTheCauseOfARestartOnce(t *testing.T) {
 			f.apply(update{id: "sea", Update: client.Update{Gang: &g}})
 		}
 		if strings.Count(out.String(), why) != 1 {
-			t.Errorf("%s:\n%s", name, &out)
+			t.Errorf("%s: want the cause printed once, got:\n%s", name, &out)
 		}
 	}
 }
@@ -93,7 +93,7 @@ func TestFollower_PrintsAnArraysWaitReasonUntilAnElementStarts(t *testing.T) {
 		var out strings.Builder
 		followOne(&out).applyArray(new(followedGang), client.Array{State: client.Queued, Gangs: []client.Gang{{State: first}, waiting}})
 		if strings.Contains(out.String(), waiting.Reason) != want {
-			t.Errorf("beside an element that is %s: %q", first, &out)
+			t.Errorf("wrong output while another element is %s: %q", first, &out)
 		}
 	}
 }
@@ -107,7 +107,7 @@ func TestFollower_OrdinaryProgramHasNoProgressBar(t *testing.T) {
 	}
 }
 
-// For a later attempt, the time before its placement is not all waiting.
+// For a later attempt, the time before its placement includes earlier attempts, so it is not shown as waiting.
 func TestTimeBreakdown_OmitsTheWaitAfterARestart(t *testing.T) {
 	end := client.Gang{State: client.Succeeded, Attempt: 1, Accepted: commandtest.MillisAfter(0)}
 	end.Times.Decided = commandtest.MillisAfter(1200 * time.Millisecond)
@@ -128,10 +128,10 @@ func TestFollower_LogsDownloadsWithoutATerminal(t *testing.T) {
 	var out strings.Builder
 	now := time.UnixMilli(0)
 	f := Follower{t: &terminal.Terminal{Out: &out, Now: func() time.Time { return now }}}
-	g := &followedGang{Gang: client.Gang{State: client.Queued, Code: "weights", Reason: "downloading"}, lastLine: now}
+	g := &followedGang{Gang: client.Gang{State: client.Queued, Code: "weights", Reason: "downloading"}, lastLineAt: now}
 	for range 25 {
 		now = now.Add(time.Second)
-		f.plainDownload(g)
+		f.printPlainDownload(g)
 	}
 	if strings.Count(out.String(), "downloading") != 2 {
 		t.Errorf("want a line every 10 s, got:\n%s", &out)

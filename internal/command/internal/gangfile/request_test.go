@@ -46,7 +46,7 @@ func startSpecRecorder(t *testing.T) *specRecorder {
 	return r
 }
 
-// compare submits a Nomad job, and checks that the agent reads the specification of its translation.
+// compare submits a Nomad job, and checks that the agent parses the same specification that the translation produced.
 // It returns false if the job is invalid.
 func (r *specRecorder) compare(t *testing.T, path string, meta map[string]string) bool {
 	t.Helper()

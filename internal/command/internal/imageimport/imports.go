@@ -43,7 +43,7 @@ func Await[T any](t *terminal.Terminal, c *client.Client, importing func(), requ
 	return response, err
 }
 
-// Submit is Await for a submission. It also prints the warnings about the gangs' images.
+// Submit is like Await, but specifically for a submission. It also prints the warnings about the gangs' images.
 func Submit(t *terminal.Terminal, c *client.Client, submit func(*client.Client) (client.Gangs, error)) (client.Gangs, error) {
 	accepted, err := Await(t, c, nil, submit)
 	PrintWarnings(t, accepted)

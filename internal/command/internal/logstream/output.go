@@ -18,7 +18,7 @@ import (
 
 // output is a terminal, file or pipe that receives log lines. It does its own escaping.
 type output struct {
-	to io.Writer
+	writer io.Writer
 	// live is set for a terminal. colors is set if that terminal may show colors.
 	live, colors bool
 	pipe         bool
@@ -26,15 +26,15 @@ type output struct {
 	// err is the first write error.
 	err error
 
-	// open is the source of the last line, if that has no newline yet. pending is the part of its text
-	// that the source's next line will repeat.
+	// open is the source of the last printed line, if that line has no newline yet. pending is the part of the line's
+	// text that the source's next line will repeat.
 	open    *logSource
 	pending string
 }
 
 func newOutput(t *terminal.Terminal, w io.Writer) *output {
-	o := &output{to: safetext.Unwrap(w), live: t.Live, width: t.Width}
-	if file, is := o.to.(*os.File); is { // t describes only its standard output
+	o := &output{writer: safetext.Unwrap(w), live: t.Live, width: t.Width}
+	if file, isFile := o.writer.(*os.File); isFile { // t describes only its standard output
 		o.live = terminal.File(file) != nil
 		o.width = func() int {
 			width, _, _ := term.GetSize(int(file.Fd())) // 0 if unknown
@@ -49,7 +49,7 @@ func newOutput(t *terminal.Terminal, w io.Writer) *output {
 
 func (o *output) write(text string) {
 	if o.err == nil && text != "" {
-		_, o.err = io.WriteString(o.to, text)
+		_, o.err = io.WriteString(o.writer, text)
 	}
 }
 
@@ -70,8 +70,8 @@ func (o *output) continues(source logSource, text string) bool {
 	return o.isOpen(source) && strings.HasPrefix(text, o.pending)
 }
 
-// extend writes the part of text that the open line lacks, or else starts a new line. Text is escaped unless it has no
-// label.
+// extend continues the open line with the part of text that it lacks. If text does not continue that line, extend
+// starts a new one. Text that has a label is escaped.
 func (o *output) extend(source logSource, label, text string) {
 	added := text
 	start := label
@@ -89,7 +89,8 @@ func (o *output) extend(source logSource, label, text string) {
 	o.pending = text
 }
 
-// commit makes the source's next line continue the open one.
+// commit marks the text of the open line as final. The source's next line is then appended to it, and is not expected
+// to repeat it.
 func (o *output) commit() { o.pending = "" }
 
 // endLine ends the open line, if there is one.
@@ -106,8 +107,8 @@ const maxLiveRows = 10
 
 // liveArea is the last rows of a terminal, which are redrawn in place.
 type liveArea struct {
-	on   *output
-	rows []string
+	screen *output
+	rows   []string
 }
 
 // draw replaces the area's content with lines, which must have no control characters.
@@ -120,7 +121,7 @@ func (a *liveArea) draw(on *output, lines []string) {
 		return
 	}
 	a.erase()
-	a.on = on
+	a.screen = on
 	a.rows = rows
 	if len(rows) > 0 {
 		// With automatic wrapping off, a row of wide characters still takes one row.
@@ -130,7 +131,7 @@ func (a *liveArea) draw(on *output, lines []string) {
 
 func (a *liveArea) erase() {
 	if len(a.rows) > 0 {
-		a.on.write("\r\x1b[K" + strings.Repeat("\x1b[A\x1b[K", len(a.rows)-1))
+		a.screen.write("\r\x1b[K" + strings.Repeat("\x1b[A\x1b[K", len(a.rows)-1))
 		a.rows = nil
 	}
 }

@@ -37,8 +37,9 @@ type Style struct {
 type Printer struct {
 	style Style
 	now   func() time.Time
-	// stdout receives the ranks' stdout, stderr their stderr and gangd's notices about them, and headings the restarts.
-	// Fields that write to the same file hold the same pointer.
+	// stdout receives the ranks' standard output. stderr receives their standard error, and gangd's notices about
+	// them. headings receives the headings that announce restarts. Fields that write to the same file hold the same
+	// pointer.
 	stdout, stderr, headings *output
 	area                     liveArea
 
@@ -46,8 +47,8 @@ type Printer struct {
 	unfinished map[logSource]*unfinishedLine
 	// Printed is set once a line has been printed.
 	Printed bool
-	// incomplete is the first gang whose log lacked lines.
-	incomplete string
+	// incompleteGang is the ID of the first gang whose log lacked lines.
+	incompleteGang string
 }
 
 // logSource identifies one output stream of one rank.
@@ -70,7 +71,7 @@ func NewPrinter(t *terminal.Terminal, stdout, stderr, headings io.Writer, style 
 	var outputs []*output
 	outputFor := func(w io.Writer) *output {
 		for _, o := range outputs {
-			if sameDestination(o.to, w) {
+			if sameDestination(o.writer, w) {
 				return o
 			}
 		}
@@ -96,7 +97,7 @@ func sameDestination(a, b io.Writer) bool {
 	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
 }
 
-// Print prints the next page of a gang's log. Call draw afterwards.
+// Print prints the next page of a gang's log. Call Draw afterwards.
 func (p *Printer) Print(gang string, page client.LogPage) error {
 	for _, line := range page.Lines {
 		p.enterAttempt(gang, line.Attempt)
@@ -107,7 +108,7 @@ func (p *Printer) Print(gang string, page client.LogPage) error {
 		p.update(logSource{gang, line.Rank, line.Kind}, line)
 	}
 	if page.LinesMissing {
-		p.incomplete = cmp.Or(p.incomplete, gang)
+		p.incompleteGang = cmp.Or(p.incompleteGang, gang)
 	}
 	if page.Complete {
 		p.flushUnfinished(gang)
@@ -127,10 +128,10 @@ func (p *Printer) err() error { return cmp.Or(p.stdout.err, p.stderr.err) }
 
 // MissingLines returns an error if a log lacked lines.
 func (p *Printer) MissingLines() error {
-	if p.incomplete == "" {
+	if p.incompleteGang == "" {
 		return nil
 	}
-	return fmt.Errorf(`the output is incomplete: lines of %s are missing, as the "dropped" notices explain`, p.incomplete)
+	return fmt.Errorf(`the output is incomplete: lines of %s are missing, as the "dropped" notices explain`, p.incompleteGang)
 }
 
 func (p *Printer) enterAttempt(gang string, attempt int) {

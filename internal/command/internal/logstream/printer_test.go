@@ -56,7 +56,7 @@ func TestLogPrinter_ABarDoesNotFloodAFile(t *testing.T) {
 			}
 		}
 		if n := strings.Count(out.String(), "of 300"); n != 10 {
-			t.Errorf("%+v: five minutes gave %d states, want 10:\n%s", style, n, &out)
+			t.Errorf("%+v: five minutes of updates printed the bar %d times, want 10:\n%s", style, n, &out)
 		}
 	}
 }

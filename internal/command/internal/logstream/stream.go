@@ -38,7 +38,7 @@ type Delivery struct {
 	Gang string
 	Page client.LogPage
 	Err  error
-	// Retrying means that the stream continues after err.
+	// Retrying means that the stream continues after Err.
 	Retrying bool
 }
 
@@ -56,7 +56,7 @@ type Streams struct {
 
 // logStream notifies the goroutine that reads a gang's log of changes in the gang's state.
 type logStream struct {
-	// started is closed once the gang has had the selected attempt, and ended once it has ended.
+	// started is closed once the gang has reached the selected attempt. ended is closed once the gang has ended.
 	started, ended chan struct{}
 }
 
@@ -132,7 +132,7 @@ func (s *Streams) Observe(gangs ...client.Gang) {
 func (s *Streams) Wait() { s.running.Wait() }
 
 func (s *Streams) read(ctx context.Context, id string, q client.LogQuery, gangEnded <-chan struct{}, deliver func(Delivery)) error {
-	ended := gangEnded // set to nil after it has ended one wait early
+	ended := gangEnded // becomes nil once the gang's end has cut one polling delay short
 	interrupted := false
 	var giveUpAt time.Time // it applies once the gang has ended
 	for {

@@ -94,8 +94,8 @@ func Array(ctx context.Context, c *client.Client, arg string) (*client.Array, er
 }
 
 // Find returns what an argument selects, and prints any note about that choice to standard error.
-func Find(ctx context.Context, t *terminal.Terminal, c *client.Client, arg string, purpose Intent) (Target, error) {
-	found, err := findTarget(ctx, c, arg, purpose)
+func Find(ctx context.Context, t *terminal.Terminal, c *client.Client, arg string, intent Intent) (Target, error) {
+	found, err := findTarget(ctx, c, arg, intent)
 	if found.note != "" {
 		fmt.Fprintln(t.Err, found.note)
 	}
@@ -104,7 +104,7 @@ func Find(ctx context.Context, t *terminal.Terminal, c *client.Client, arg strin
 
 // findTarget tries an argument as the full ID of a video, gang or array, then as a name, and then as the prefix of an
 // ID.
-func findTarget(ctx context.Context, c *client.Client, arg string, purpose Intent) (Target, error) {
+func findTarget(ctx context.Context, c *client.Client, arg string, intent Intent) (Target, error) {
 	if IsVideoArgument(arg) {
 		return lookupVideo(ctx, c, arg)
 	}
@@ -112,13 +112,13 @@ func findTarget(ctx context.Context, c *client.Client, arg string, purpose Inten
 	if err != nil {
 		return Target{}, err
 	}
-	if found, is, err := ByID(ctx, c, arg, recent.Gangs); is || err != nil {
+	if found, matched, err := ByID(ctx, c, arg, recent.Gangs); matched || err != nil {
 		return found, err
 	}
-	if found, is, err := lookupName(ctx, c, arg, purpose, recent.Gangs); is || err != nil {
+	if found, matched, err := lookupName(ctx, c, arg, intent, recent.Gangs); matched || err != nil {
 		return found, err
 	}
-	return lookupPrefix(ctx, c, arg, purpose, recent)
+	return lookupPrefix(ctx, c, arg, intent, recent)
 }
 
 // IsNotFound reports whether the agent responded with 404.
@@ -129,11 +129,11 @@ func IsNotFound(err error) bool {
 
 // ByID looks up a full ID, and reports whether the argument is one. IDs take precedence over names, so that a gang
 // cannot impersonate another by using its ID as a name. recent holds gangs that are already known.
-func ByID(ctx context.Context, c *client.Client, arg string, recent []client.Gang) (_ Target, is bool, _ error) {
+func ByID(ctx context.Context, c *client.Client, arg string, recent []client.Gang) (_ Target, matched bool, _ error) {
 	if slices.ContainsFunc(recent, func(g client.Gang) bool { return g.ID == arg }) {
 		return Target{ID: arg}, true, nil
 	}
-	if _, invalid := gang.ParseID(arg); invalid != nil {
+	if _, parseErr := gang.ParseID(arg); parseErr != nil {
 		return Target{}, false, nil
 	}
 	found, err := arrayTarget(ctx, c, arg, arg)
@@ -174,8 +174,8 @@ func SearchError(list client.Gangs) error {
 }
 
 // listOwnNamed lists the caller's gangs that a name can select. It returns several only if they are all active.
-func listOwnNamed(ctx context.Context, c *client.Client, name string, purpose Intent) (client.Gangs, error) {
-	if purpose == ToChange {
+func listOwnNamed(ctx context.Context, c *client.Client, name string, intent Intent) (client.Gangs, error) {
+	if intent == ToChange {
 		active, err := ListNamed(ctx, c, name, client.GangFilter{Owner: client.OwnerMe, State: client.AnyActive, Limit: MaxCandidates})
 		if err != nil || len(active.Gangs) > 0 {
 			return active, err
@@ -186,8 +186,8 @@ func listOwnNamed(ctx context.Context, c *client.Client, name string, purpose In
 
 // lookupName looks up a gang name, and reports whether the argument is one. That includes a name that only other users
 // have, so that it is not treated as a prefix of the caller's gangs.
-func lookupName(ctx context.Context, c *client.Client, name string, purpose Intent, recent []client.Gang) (_ Target, is bool, _ error) {
-	own, err := listOwnNamed(ctx, c, name, purpose)
+func lookupName(ctx context.Context, c *client.Client, name string, intent Intent, recent []client.Gang) (_ Target, matched bool, _ error) {
+	own, err := listOwnNamed(ctx, c, name, intent)
 	switch {
 	case err != nil:
 		return Target{}, false, err
@@ -198,21 +198,21 @@ func lookupName(ctx context.Context, c *client.Client, name string, purpose Inte
 		return found, true, err
 	}
 	filter := client.GangFilter{Limit: MaxCandidates}
-	if purpose == ToChange {
+	if intent == ToChange {
 		filter.Sort = client.SortActive // a refusal must list the gangs that can be changed
 	}
 	all, err := ListNamed(ctx, c, name, filter)
 	switch {
 	case err != nil:
 		return Target{}, false, err
-	case len(all.Gangs) > 0 && purpose != ToShow && SearchError(own) != nil:
+	case len(all.Gangs) > 0 && intent != ToShow && SearchError(own) != nil:
 		return Target{}, true, fmt.Errorf("%w\n  Your own gang may be archived, and %w", ForeignError(c, name, all), SearchError(own))
 	case len(all.Gangs) > 0:
-		found, err := lookupForeignName(ctx, c, name, purpose, all)
+		found, err := lookupForeignName(ctx, c, name, intent, all)
 		return found, true, err
 	case all.Incomplete != "" && len(recent) == 0:
 		return Target{}, false, fmt.Errorf("no recent gang matches %q, and %w", name, all.Incomplete)
-	case purpose == ToChange && SearchError(all) != nil:
+	case intent == ToChange && SearchError(all) != nil:
 		return Target{}, false, fmt.Errorf("%q may be the name of an archived gang, and %w; use a full name or ID", name, SearchError(all))
 	}
 	return Target{}, false, nil
@@ -228,7 +228,7 @@ func ownTarget(ctx context.Context, c *client.Client, own client.Gang, name stri
 }
 
 // lookupForeignName selects among all gangs with a name, none of which has the caller as its owner.
-func lookupForeignName(ctx context.Context, c *client.Client, name string, purpose Intent, all client.Gangs) (Target, error) {
+func lookupForeignName(ctx context.Context, c *client.Client, name string, intent Intent, all client.Gangs) (Target, error) {
 	first := all.Gangs[0]
 	unclaimed, err := isOnlyUnclaimed(ctx, c, name, all)
 	switch {
@@ -236,7 +236,7 @@ func lookupForeignName(ctx context.Context, c *client.Client, name string, purpo
 		return Target{}, err
 	case unclaimed:
 		return groupTarget(ctx, c, first, name)
-	case purpose != ToShow:
+	case intent != ToShow:
 		return Target{}, ForeignError(c, name, all)
 	}
 	found, err := groupTarget(ctx, c, first, name)
@@ -254,7 +254,7 @@ func groupTarget(ctx context.Context, c *client.Client, g client.Gang, arg strin
 
 // lookupPrefix looks up an ID prefix, and prefers the caller's gangs. recent holds all users' matches that are not
 // archived.
-func lookupPrefix(ctx context.Context, c *client.Client, prefix string, purpose Intent, recent client.Gangs) (Target, error) {
+func lookupPrefix(ctx context.Context, c *client.Client, prefix string, intent Intent, recent client.Gangs) (Target, error) {
 	filter := client.GangFilter{Prefix: prefix, Owner: client.OwnerMe, Limit: maxPrefixMatches, SkipArchive: len(recent.Gangs) > 0}
 	own, err := ListPages(ctx, c, filter, maxLookupPages)
 	if err == nil && len(own.Gangs) == 0 && filter.SkipArchive {
@@ -274,14 +274,14 @@ func lookupPrefix(ctx context.Context, c *client.Client, prefix string, purpose 
 	switch {
 	case err != nil:
 		return Target{}, err
-	case len(all.Gangs) > 0 && purpose != ToShow:
+	case len(all.Gangs) > 0 && intent != ToShow:
 		return Target{}, ForeignError(c, prefix, all)
 	}
 	found, err := selectByPrefix(ctx, c, prefix, all)
 	if len(all.Gangs) > 0 && found.Array != nil {
 		found.note = foreignNote(found.Array.ID, all.Gangs[0])
 	} else if len(all.Gangs) > 0 && found.ID != "" {
-		found.note = foreignNote(found.ID, all.Gangs[0]) // an only active gang is listed first
+		found.note = foreignNote(found.ID, all.Gangs[0]) // if only one match is active, the list starts with it
 	}
 	return found, err
 }
@@ -289,7 +289,7 @@ func lookupPrefix(ctx context.Context, c *client.Client, prefix string, purpose 
 // selectByPrefix selects the only match or, of several, the only active one.
 func selectByPrefix(ctx context.Context, c *client.Client, prefix string, list client.Gangs) (Target, error) {
 	if len(list.Gangs) == 0 {
-		if _, invalid := gang.ParseID(prefix); invalid == nil {
+		if _, parseErr := gang.ParseID(prefix); parseErr == nil {
 			return Target{ID: prefix}, nil // the agent reports that it does not exist
 		}
 		return Target{NoSingleGang: fmt.Errorf("%w %q", ErrNoMatch, prefix)}, nil

@@ -63,8 +63,9 @@ func ForeignError(c *client.Client, arg string, list client.Gangs) error {
 	return errors.New(strings.Join(lines, "\n"))
 }
 
-// isOnlyUnclaimed reports whether the list of all gangs with a name is one gang or array that has no user,
-// and that the caller's token submitted. If the caller ever submitted that name, it is that gang.
+// isOnlyUnclaimed reports whether all, which lists every gang with the given name, holds a single gang or array that
+// has no recorded user and that the caller's token submitted. If the caller ever submitted that name, it must then be
+// this gang.
 func isOnlyUnclaimed(ctx context.Context, c *client.Client, name string, all client.Gangs) (bool, error) {
 	if len(all.Gangs) != 1 || all.Gangs[0].User != "" || SearchError(all) != nil {
 		return false, nil

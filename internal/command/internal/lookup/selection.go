@@ -34,7 +34,7 @@ type Selection struct {
 }
 
 // Select returns the gangs and videos that the arguments name or, without arguments, the gangs that match the filter.
-func Select(ctx context.Context, t *terminal.Terminal, c *client.Client, args []string, filter client.GangFilter, purpose Intent) (Selection, error) {
+func Select(ctx context.Context, t *terminal.Terminal, c *client.Client, args []string, filter client.GangFilter, intent Intent) (Selection, error) {
 	if len(args) == 0 {
 		filter.Sort = client.SortNewest // later submissions cannot extend the list
 		gangs, err := AllGangs(ctx, t, c, filter)
@@ -45,7 +45,7 @@ func Select(ctx context.Context, t *terminal.Terminal, c *client.Client, args []
 	var videos []client.Video
 	seen := make(map[string]bool)
 	for _, arg := range args {
-		found, err := Find(ctx, t, c, arg, purpose)
+		found, err := Find(ctx, t, c, arg, intent)
 		if err != nil {
 			return Selection{}, err
 		}
@@ -72,11 +72,11 @@ func Select(ctx context.Context, t *terminal.Terminal, c *client.Client, args []
 
 // ListPages fetches pages until it has filter.Limit gangs, or has made the given number of requests. A page of the
 // archive can be short.
-func ListPages(ctx context.Context, c *client.Client, filter client.GangFilter, requests int) (client.Gangs, error) {
+func ListPages(ctx context.Context, c *client.Client, filter client.GangFilter, maxRequests int) (client.Gangs, error) {
 	limit := cmp.Or(filter.Limit, api.DefaultListLimit)
-	whole := filter.Cursor == ""
+	fromStart := filter.Cursor == ""
 	list, err := c.Gangs(ctx, filter)
-	for ; err == nil && list.Next != "" && len(list.Gangs) < limit && requests > 1; requests-- {
+	for ; err == nil && list.Next != "" && len(list.Gangs) < limit && maxRequests > 1; maxRequests-- {
 		var page client.Gangs
 		filter.Cursor = list.Next
 		filter.Limit = limit - len(list.Gangs)
@@ -85,7 +85,7 @@ func ListPages(ctx context.Context, c *client.Client, filter client.GangFilter, 
 		list.Next = page.Next
 		list.Incomplete = cmp.Or(list.Incomplete, page.Incomplete)
 		list.Total = max(list.Total, len(list.Gangs))
-		list.TotalIsMinimum = !whole || list.Next != "" || list.Incomplete != ""
+		list.TotalIsMinimum = !fromStart || list.Next != "" || list.Incomplete != ""
 	}
 	return list, err
 }

@@ -9,19 +9,19 @@ import (
 // workspace submits one directory repeatedly.
 type workspace struct {
 	dir     string
-	cluster cluster
+	cluster fakeCluster
 	options Options
 }
 
 func newWorkspace(t *testing.T, script string) *workspace {
-	dir, _ := shell(t, script, nil)
-	w := &workspace{dir: dir, cluster: cluster{}, options: options(t, t.Logf)}
+	dir, _ := runShell(t, script, nil)
+	w := &workspace{dir: dir, cluster: fakeCluster{}, options: testOptions(t, t.Logf)}
 	w.options.Stored = w.cluster.has
 	w.options.CacheDir = t.TempDir()
 	return w
 }
 
-// submit checks that a node would get exactly what the directory has now.
+// submit packs and uploads the directory, and checks that a node would get exactly what the directory has now.
 func (w *workspace) submit(t *testing.T) Archive {
 	t.Helper()
 	archive, err := Pack(t.Context(), w.dir, w.options)
@@ -29,7 +29,7 @@ func (w *workspace) submit(t *testing.T) Archive {
 		t.Fatal(err)
 	}
 	const compare = `tar xzm; diff -r --no-dereference . %[1]s; diff <(find . -executable | sort) <(cd %[1]s; find . -executable | sort)`
-	shell(t, fmt.Sprintf(compare, w.dir), w.cluster.upload(t, archive))
+	runShell(t, fmt.Sprintf(compare, w.dir), w.cluster.upload(t, archive))
 	return archive
 }
 
@@ -40,7 +40,7 @@ func TestCache_AnUnchangedProjectIsExaminedButNotPacked(t *testing.T) {
 	w.options.Warn = func(string, ...any) { warnings++ }
 	again := w.submit(t)
 	if again.Parts[0].Content != nil {
-		t.Error("it was packed again")
+		t.Error("the unchanged project was packed again")
 	}
 	if len(again.Credentials) != 1 || warnings != 2 {
 		t.Errorf("got credentials %v and %d warnings, want .env and 2", again.Credentials, warnings)
@@ -58,7 +58,7 @@ func TestCache_MissesNoChange(t *testing.T) {
 		"mkdir empty",
 		"rm link",
 	} {
-		shell(t, "cd "+w.dir+"; "+edit, nil)
+		runShell(t, "cd "+w.dir+"; "+edit, nil)
 		w.submit(t)
 	}
 }
@@ -67,10 +67,10 @@ func TestCache_IsOnlyAHint(t *testing.T) {
 	w := newWorkspace(t, "echo a >a")
 	w.submit(t)
 
-	clear(w.cluster) // as for another tenant, or on the next day
+	clear(w.cluster) // the cluster lacks the uploads, as for another tenant or after they expire
 	w.submit(t)
 
-	shell(t, "truncate -s 30 "+w.options.CacheDir+"/*.json", nil)
+	runShell(t, "truncate -s 30 "+w.options.CacheDir+"/*.json", nil)
 	w.submit(t)
 
 	w.options.CacheDir = os.DevNull + "/unusable"

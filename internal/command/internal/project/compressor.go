@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// sampleBytes of a file decide whether it is compressed. Smaller files always are.
+	// sampleBytes is the size of the sample that decides whether a file is compressed. A smaller file is always compressed.
 	sampleBytes = 8 << 10
 	// maxBitsPerByte separates text, with an entropy of up to 6, from weights, images and archives.
 	// Those hardly shrink, and are several times slower to compress and decompress than to copy.
@@ -18,7 +18,7 @@ const (
 
 // compressor writes gzip members. It starts a new one whenever it turns compression on or off.
 type compressor struct {
-	*gzip.Writer // either deflating or storing
+	*gzip.Writer // the writer in use, which is either deflating or storing
 
 	deflating, storing *gzip.Writer
 	output             *bufio.Writer

@@ -24,8 +24,8 @@ func TestPack_FindsUntrackedCredentials(t *testing.T) {
 		"included .ssh":      {script: "mkdir .ssh; fill .ssh/{a,b}", include: ".ssh"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir, _ := shell(t, fill+c.script, nil)
-			archive, err := Pack(t.Context(), filepath.Join(dir, c.dir), options(t, t.Logf, strings.Fields(c.include)...))
+			dir, _ := runShell(t, fill+c.script, nil)
+			archive, err := Pack(t.Context(), filepath.Join(dir, c.dir), testOptions(t, t.Logf, strings.Fields(c.include)...))
 			var names []string
 			for _, found := range archive.Credentials {
 				names = append(names, found.Name)
@@ -40,13 +40,13 @@ func TestPack_FindsUntrackedCredentials(t *testing.T) {
 func TestPack_Include(t *testing.T) {
 	const script = `mkdir -p p/{data/{empty,.git},real}; echo outer >secret; cd p; echo '*' >.gitignore
 		echo one >a; echo two >data/b; touch other real/c data/.git/config; ln -s ../secret link; ln -s real linked; mkfifo pipe`
-	dir, _ := shell(t, script, nil)
+	dir, _ := runShell(t, script, nil)
 	dir = filepath.Join(dir, "p")
-	archive, err := Pack(t.Context(), dir, options(t, t.Errorf, "a", dir+"/a", "data/", "data/b", "link"))
+	archive, err := Pack(t.Context(), dir, testOptions(t, t.Errorf, "a", dir+"/a", "data/", "data/b", "link"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, got := shell(t, `tee all.tgz | tar tz; tar xzmf all.tgz; cat a data/b link`, cluster{}.upload(t, archive))
+	_, got := runShell(t, `tee all.tgz | tar tz; tar xzmf all.tgz; cat a data/b link`, fakeCluster{}.upload(t, archive))
 	if want := "a\ndata/b\nlink\ndata/empty/\none\ntwo\nouter\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -54,7 +54,7 @@ func TestPack_Include(t *testing.T) {
 		"missing": "no such file", "../secret": "not in the project", dir + "/../secret": "not in the project",
 		"linked/c": "symbolic link", "pipe": "not a regular file",
 	} {
-		if _, err := Pack(t.Context(), dir, options(t, t.Errorf, path)); !strings.Contains(fmt.Sprint(err), want) {
+		if _, err := Pack(t.Context(), dir, testOptions(t, t.Errorf, path)); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %q", path, err, want)
 		}
 	}

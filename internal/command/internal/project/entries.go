@@ -17,7 +17,7 @@ import (
 // findings holds the problems in some entries that must be reported to the user.
 type findings struct {
 	warnings    []string
-	crlf        []string // scripts with Windows line endings
+	crlfScripts []string // scripts with Windows line endings
 	credentials []credential.Finding
 }
 
@@ -100,7 +100,7 @@ func (w *entryWriter) read(ctx context.Context, content io.Reader, left int64) (
 // examine checks the same bytes that are packed, so a file cannot change between the check and the upload.
 func (w *entryWriter) examine(f file, head []byte) {
 	if isCRLFScript(head, f) {
-		w.crlf = append(w.crlf, f.name)
+		w.crlfScripts = append(w.crlfScripts, f.name)
 	}
 	if f.explicit {
 		return

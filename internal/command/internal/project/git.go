@@ -18,8 +18,9 @@ var repositoryVariable = regexp.MustCompile(`^GIT_(DIR|WORK_TREE|INDEX_FILE|COMM
 // repository applies git's ignore rules to a directory.
 type repository struct {
 	dir string
-	// empty is a temporary repository if dir is in none, because git applies ignore files only with one.
-	empty string
+	// tempRepo is an empty temporary repository. It is used if dir is not in a repository, because git applies ignore
+	// files only inside one.
+	tempRepo string
 }
 
 func openRepository(ctx context.Context, dir string) (repository, error) {
@@ -30,7 +31,7 @@ func openRepository(ctx context.Context, dir string) (repository, error) {
 	if err != nil {
 		return repository{}, err
 	}
-	r := repository{dir: dir, empty: empty}
+	r := repository{dir: dir, tempRepo: empty}
 	if _, err := git(ctx, empty, "", "init", "--quiet", "--template="); err != nil {
 		r.close()
 		return repository{}, err
@@ -38,12 +39,12 @@ func openRepository(ctx context.Context, dir string) (repository, error) {
 	return r, nil
 }
 
-func (r repository) close() { _ = os.RemoveAll(r.empty) }
+func (r repository) close() { _ = os.RemoveAll(r.tempRepo) }
 
-// names runs a command whose input and output are names that end in NUL.
-func (r repository) names(ctx context.Context, input string, args ...string) ([]string, error) {
-	if r.empty != "" {
-		args = append([]string{"--git-dir", filepath.Join(r.empty, ".git"), "--work-tree", "."}, args...)
+// runForNames runs a command whose input and output are names that end in NUL.
+func (r repository) runForNames(ctx context.Context, input string, args ...string) ([]string, error) {
+	if r.tempRepo != "" {
+		args = append([]string{"--git-dir", filepath.Join(r.tempRepo, ".git"), "--work-tree", "."}, args...)
 	}
 	out, err := git(ctx, r.dir, input, args...)
 	return strings.FieldsFunc(out, func(r rune) bool { return r == 0 }), err
@@ -51,7 +52,7 @@ func (r repository) names(ctx context.Context, input string, args ...string) ([]
 
 // unignored returns the sorted names that git tracks or would add. A nested repository is one name.
 func (r repository) unignored(ctx context.Context) ([]string, error) {
-	names, err := r.names(ctx, "", "ls-files", "-z", "--cached", "--others", "--exclude-standard")
+	names, err := r.runForNames(ctx, "", "ls-files", "-z", "--cached", "--others", "--exclude-standard")
 	slices.Sort(names)
 	return slices.Compact(names), err // a file with a merge conflict is listed for each stage
 }
@@ -62,7 +63,7 @@ func (r repository) ignored(ctx context.Context, names []string) (map[string]boo
 	for _, name := range names {
 		input.WriteString("./" + name + "\x00") // git gives a leading colon a special meaning
 	}
-	matches, err := r.names(ctx, input.String(), "check-ignore", "-z", "--stdin", "--no-index")
+	matches, err := r.runForNames(ctx, input.String(), "check-ignore", "-z", "--stdin", "--no-index")
 	if exit, failed := errors.AsType[*exec.ExitError](err); failed && exit.ExitCode() == 1 { // none is ignored
 		return nil, nil
 	}

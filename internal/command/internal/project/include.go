@@ -68,7 +68,7 @@ func (t *tree) includePath(path string, add func(file)) error {
 // nameOf returns a path relative to the root.
 func (t *tree) nameOf(path string) (string, error) {
 	if filepath.IsAbs(path) {
-		parent, err := filepath.EvalSymlinks(filepath.Dir(filepath.Clean(path))) // as in the root
+		parent, err := filepath.EvalSymlinks(filepath.Dir(filepath.Clean(path))) // t.root has its links resolved too
 		if err != nil {
 			return "", err
 		}
@@ -80,8 +80,8 @@ func (t *tree) nameOf(path string) (string, error) {
 	return filepath.Clean(path), nil
 }
 
-// includeDir adds everything below dir. Including a dataset is no consent to upload a key that lies in it,
-// so the files count as explicit only if dir itself is a directory of credentials.
+// includeDir adds everything below dir. A user who includes a dataset has not agreed to upload a key that lies in it.
+// The files therefore count as explicit only if dir itself is a directory of credentials.
 func (t *tree) includeDir(dir string, add func(file)) error {
 	explicit := credential.IsInPrivateDir(dir)
 	return filepath.WalkDir(filepath.Join(t.root, dir), func(local string, entry fs.DirEntry, err error) error {

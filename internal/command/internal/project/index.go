@@ -11,7 +11,7 @@ import (
 type Index struct {
 	ctx   context.Context
 	mu    sync.Mutex
-	names map[string][]string // by directory
+	names map[string][]string // keyed by directory
 }
 
 // NewIndex returns an Index whose commands end with ctx.
@@ -25,7 +25,7 @@ func (i *Index) Tracks(path string) bool {
 	defer i.mu.Unlock()
 	dir := filepath.Dir(path)
 	if _, known := i.names[dir]; !known {
-		i.names[dir], _ = repository{dir: dir}.names(i.ctx, "", "ls-files", "-z", "--cached")
+		i.names[dir], _ = repository{dir: dir}.runForNames(i.ctx, "", "ls-files", "-z", "--cached")
 	}
 	return slices.Contains(i.names[dir], filepath.Base(path))
 }

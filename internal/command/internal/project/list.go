@@ -40,14 +40,14 @@ type tree struct {
 	files []file
 	dirs  []string // directories that contain none of the files
 	bytes int64
-	// checked holds the directories that are known not to be links.
-	checked map[string]bool
+	// nonLinkDirs holds the directories that are known not to be links.
+	nonLinkDirs map[string]bool
 }
 
 type file struct {
 	fs.FileInfo
 	name string // relative to the root
-	// explicit files are uploaded even if they are credentials.
+	// explicit is set if the user included the file by name. Such a file is uploaded even if it is a credential.
 	explicit bool
 }
 
@@ -60,7 +60,7 @@ func newTree(ctx context.Context, dir string, o Options) (*tree, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open directory %s: %w", dir, err)
 	}
-	t := &tree{Options: o, root: root, checked: make(map[string]bool)}
+	t := &tree{Options: o, root: root, nonLinkDirs: make(map[string]bool)}
 	if err := t.list(ctx, "."); err != nil {
 		return nil, err
 	}
@@ -109,11 +109,11 @@ func (t *tree) list(ctx context.Context, dir string) error {
 
 // lstat treats a tracked file as deleted if a link has replaced its directory, as git does.
 func (t *tree) lstat(name string) (fs.FileInfo, error) {
-	for dir := filepath.Dir(name); dir != "." && !t.checked[dir]; dir = filepath.Dir(dir) {
+	for dir := filepath.Dir(name); dir != "." && !t.nonLinkDirs[dir]; dir = filepath.Dir(dir) {
 		if _, err := os.Readlink(filepath.Join(t.root, dir)); err == nil {
 			return nil, fs.ErrNotExist
 		}
 	}
-	t.checked[filepath.Dir(name)] = true
+	t.nonLinkDirs[filepath.Dir(name)] = true
 	return os.Lstat(filepath.Join(t.root, name))
 }

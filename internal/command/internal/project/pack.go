@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// maxSegments leaves enough parts for the largest project, if each segment ends with a short one.
+	// maxSegments is low enough that the largest project stays within gang.MaxProjectParts, even if each segment ends
+	// with a short part.
 	maxSegments = gang.MaxProjectParts * 3 / 8
 	// maxPackers limits the memory used on a machine with many cores.
 	maxPackers = 8
@@ -89,7 +90,7 @@ func Pack(ctx context.Context, dir string, o Options) (Archive, error) {
 		})
 	}
 	err = group.Wait()
-	archive := join(packed)
+	archive := joinSegments(packed)
 	if err != nil {
 		archive.Close()
 		return Archive{}, err
@@ -161,7 +162,7 @@ func (t *tree) areStored(parts []Part) bool {
 	return !slices.ContainsFunc(parts, func(p Part) bool { return !t.Stored(p.ID) })
 }
 
-func join(packed []packedSegment) Archive {
+func joinSegments(packed []packedSegment) Archive {
 	var a Archive
 	for _, s := range packed {
 		a.Parts = append(a.Parts, s.parts...)
@@ -176,7 +177,7 @@ func join(packed []packedSegment) Archive {
 func (t *tree) warnAbout(packed []packedSegment) {
 	var crlf []string
 	for _, s := range packed {
-		crlf = append(crlf, s.crlf...)
+		crlf = append(crlf, s.crlfScripts...)
 		for _, warning := range s.warnings {
 			t.Warn("%s", warning)
 		}

@@ -18,8 +18,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// shell runs a script in a new directory, without the user's git configuration.
-func shell(t *testing.T, script string, stdin []byte) (dir, out string) {
+// runShell runs a script in a new directory, without the user's git configuration.
+func runShell(t *testing.T, script string, stdin []byte) (dir, out string) {
 	t.Helper()
 	t.Setenv("HOME", t.TempDir())
 	t.Setenv("XDG_CONFIG_HOME", "")
@@ -34,17 +34,17 @@ func shell(t *testing.T, script string, stdin []byte) (dir, out string) {
 	return cmd.Dir, string(text)
 }
 
-func options(t *testing.T, warn func(string, ...any), include ...string) Options {
+func testOptions(t *testing.T, warn func(string, ...any), include ...string) Options {
 	return Options{Include: include, Finder: credential.NewFinder(nil, NewIndex(t.Context()).Tracks), Warn: warn, Stored: func(string) bool { return false }}
 }
 
-// cluster keeps uploads by ID.
-type cluster map[string][]byte
+// fakeCluster holds uploads, keyed by ID.
+type fakeCluster map[string][]byte
 
-func (c cluster) has(id string) bool { return c[id] != nil }
+func (c fakeCluster) has(id string) bool { return c[id] != nil }
 
 // upload stores the parts that the cluster lacks, and returns the archive that a node would download.
-func (c cluster) upload(t *testing.T, a Archive) (whole []byte) {
+func (c fakeCluster) upload(t *testing.T, a Archive) (whole []byte) {
 	t.Helper()
 	defer a.Close()
 	for _, part := range a.Parts {
@@ -63,42 +63,42 @@ func (c cluster) upload(t *testing.T, a Archive) (whole []byte) {
 func TestPack_Content(t *testing.T) {
 	const submodule = "mkdir lib p; (cd lib; touch a; echo b >.gitignore; repo); cd p; git init -q; git submodule -q add ../lib; "
 	for name, c := range map[string]struct{ script, dir, want, warning string }{
-		"no repository":      {script: "echo b >.gitignore; touch a b", want: ".gitignore a"},
-		"nested negation":    {script: "mkdir d; echo '*.pt' >.gitignore; echo '!b.pt' >d/.gitignore; repo; touch b.pt d/{a,b}.pt", want: ".gitignore d/.gitignore d/b.pt"},
-		"info/exclude":       {script: "git init -q; echo b >.git/info/exclude; touch a b", want: "a"},
-		"global excludes":    {script: "mkdir -p ~/.config/git; echo b >~/.config/git/ignore; touch a b", want: "a"},
-		"Windows editor":     {script: `printf '\xef\xbb\xbfb\r\nc\r\n' >.gitignore; touch b c`, want: ".gitignore"},
-		"tracked wins":       {script: "touch a; repo; echo '*' >.gitignore", want: "a"},
-		"subdirectory":       {script: "mkdir -p r/d; ln -s r/d link; cd r; echo d/b >.gitignore; touch d/{a,b}; repo", dir: "link", want: "a"},
-		"deleted":            {script: "mkdir d; touch a b d/c; repo; rm -r a b d; mkdir b; touch b/c d", want: "b/c d"},
-		"replaced by link":   {script: "mkdir d; touch d/a; echo e >.gitignore; repo; mv d e; ln -s e d", want: ".gitignore d>e", warning: `"d" links`},
-		"submodule":          {script: submodule + "touch lib/{b,c}", dir: "p", want: ".gitmodules lib/.gitignore lib/a lib/c"},
-		"absent submodule":   {script: submodule + "git submodule -q deinit -f lib", dir: "p", want: ".gitmodules lib/", warning: `"lib" is left out`},
-		"nested repository":  {script: "mkdir d; cd d; touch a; repo", want: "d/a"},
-		"empty directories":  {script: "mkdir -p d/e/f g/h ':(x)' '*'; touch g/a", want: "*/ :(x)/ d/e/f/ g/a g/h/"},
-		"empty in git":       {script: "mkdir -p r/d/e r/f; touch r/a r/f/b; echo /r/d/x >.gitignore; repo; rm r/f/b; mkdir r/d/x", dir: "r", want: "a d/e/ f/"},
-		"only ignored files": {script: `mkdir -p d e/f; printf '*.pt\ne/*\n' >.gitignore; touch d/a.pt`, want: ".gitignore d/ e/"},
-		"ignored directory":  {script: `mkdir -p d/e f/d g; printf 'd/\n/g\n' >.gitignore; repo`, want: ".gitignore f/"},
-		"empty in submodule": {script: submodule + "mkdir lib/{b,c}; echo c >.gitignore", dir: "p", want: ".gitignore .gitmodules lib/.gitignore lib/a lib/c/"},
-		"link to empty":      {script: "mkdir d; ln -s d e", want: "d/ e>d"},
-		"executable":         {script: "touch a b; chmod 700 a", want: "a* b"},
-		"CRLF script":        {script: `printf '#!/usr/bin/env bash\r\n' >a; chmod +x a`, want: "a*", warning: "CRLF"},
-		"CRLF for a shell":   {script: `printf 'true\r\n' >a.sh`, want: "a.sh", warning: "CRLF"},
-		"CRLF module":        {script: `printf '#!/usr/bin/python\r\n' >a.py`, want: "a.py"},
-		"links":              {script: "mkdir d; touch a; ln -s $PWD/a d/b; ln -s d e", want: "a d/b>../a e>d"},
-		"link to outside":    {script: "ln -s /mnt/data d", want: "d>/mnt/data", warning: `"d" links`},
-		"names":              {script: `touch -- -a '[b] "c"' $'d\ne' é $'\xff'`, want: "-a [b] \"c\" d\ne é \xff"},
+		"no repository":                       {script: "echo b >.gitignore; touch a b", want: ".gitignore a"},
+		"nested negation":                     {script: "mkdir d; echo '*.pt' >.gitignore; echo '!b.pt' >d/.gitignore; repo; touch b.pt d/{a,b}.pt", want: ".gitignore d/.gitignore d/b.pt"},
+		"info/exclude":                        {script: "git init -q; echo b >.git/info/exclude; touch a b", want: "a"},
+		"global excludes":                     {script: "mkdir -p ~/.config/git; echo b >~/.config/git/ignore; touch a b", want: "a"},
+		"Windows editor":                      {script: `printf '\xef\xbb\xbfb\r\nc\r\n' >.gitignore; touch b c`, want: ".gitignore"},
+		"tracked file matches an ignore rule": {script: "touch a; repo; echo '*' >.gitignore", want: "a"},
+		"subdirectory":                        {script: "mkdir -p r/d; ln -s r/d link; cd r; echo d/b >.gitignore; touch d/{a,b}; repo", dir: "link", want: "a"},
+		"deleted":                             {script: "mkdir d; touch a b d/c; repo; rm -r a b d; mkdir b; touch b/c d", want: "b/c d"},
+		"replaced by link":                    {script: "mkdir d; touch d/a; echo e >.gitignore; repo; mv d e; ln -s e d", want: ".gitignore d>e", warning: `"d" links`},
+		"submodule":                           {script: submodule + "touch lib/{b,c}", dir: "p", want: ".gitmodules lib/.gitignore lib/a lib/c"},
+		"absent submodule":                    {script: submodule + "git submodule -q deinit -f lib", dir: "p", want: ".gitmodules lib/", warning: `"lib" is left out`},
+		"nested repository":                   {script: "mkdir d; cd d; touch a; repo", want: "d/a"},
+		"empty directories":                   {script: "mkdir -p d/e/f g/h ':(x)' '*'; touch g/a", want: "*/ :(x)/ d/e/f/ g/a g/h/"},
+		"empty directories in a repository":   {script: "mkdir -p r/d/e r/f; touch r/a r/f/b; echo /r/d/x >.gitignore; repo; rm r/f/b; mkdir r/d/x", dir: "r", want: "a d/e/ f/"},
+		"only ignored files":                  {script: `mkdir -p d e/f; printf '*.pt\ne/*\n' >.gitignore; touch d/a.pt`, want: ".gitignore d/ e/"},
+		"ignored directory":                   {script: `mkdir -p d/e f/d g; printf 'd/\n/g\n' >.gitignore; repo`, want: ".gitignore f/"},
+		"empty directories in a submodule":    {script: submodule + "mkdir lib/{b,c}; echo c >.gitignore", dir: "p", want: ".gitignore .gitmodules lib/.gitignore lib/a lib/c/"},
+		"link to an empty directory":          {script: "mkdir d; ln -s d e", want: "d/ e>d"},
+		"executable":                          {script: "touch a b; chmod 700 a", want: "a* b"},
+		"CRLF script":                         {script: `printf '#!/usr/bin/env bash\r\n' >a; chmod +x a`, want: "a*", warning: "CRLF"},
+		"CRLF for a shell":                    {script: `printf 'true\r\n' >a.sh`, want: "a.sh", warning: "CRLF"},
+		"CRLF module":                         {script: `printf '#!/usr/bin/python\r\n' >a.py`, want: "a.py"},
+		"links":                               {script: "mkdir d; touch a; ln -s $PWD/a d/b; ln -s d e", want: "a d/b>../a e>d"},
+		"link to outside":                     {script: "ln -s /mnt/data d", want: "d>/mnt/data", warning: `"d" links`},
+		"names":                               {script: `touch -- -a '[b] "c"' $'d\ne' é $'\xff'`, want: "-a [b] \"c\" d\ne é \xff"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir, _ := shell(t, c.script, nil)
+			dir, _ := runShell(t, c.script, nil)
 			t.Setenv("GIT_DIR", "/of/a/hook")
 			var warned string
 			warn := func(format string, args ...any) { warned += fmt.Sprintf(format, args...) }
-			archive, err := Pack(t.Context(), filepath.Join(dir, c.dir), options(t, warn))
+			archive, err := Pack(t.Context(), filepath.Join(dir, c.dir), testOptions(t, warn))
 			if err != nil {
 				t.Fatal(err)
 			}
-			_, got := shell(t, `tar xzm; find . -type d -empty -printf '%P/\0' -o -type d -o -type l -printf '%P>%l\0' -o -perm -100 -printf '%P*\0' -o -printf '%P\0' | sort -z | tr '\0' ' '`, cluster{}.upload(t, archive))
+			_, got := runShell(t, `tar xzm; find . -type d -empty -printf '%P/\0' -o -type d -o -type l -printf '%P>%l\0' -o -perm -100 -printf '%P*\0' -o -printf '%P\0' | sort -z | tr '\0' ' '`, fakeCluster{}.upload(t, archive))
 			if got != c.want+" " || !strings.HasPrefix(warned, c.warning) || c.warning == "" && warned != "" {
 				t.Errorf("got %q and warning %q, want %q and %q", got, warned, c.want, c.warning)
 			}
@@ -117,19 +117,19 @@ func TestPack_Refusals(t *testing.T) {
 		"mkdir -p p/venv; touch p/a p/venv/{1..10000}":   "10001 files exceed the limit of 10000. Most are in:\n  10000 files  venv/\n  1 file       a\n",
 		"mkdir p; echo >p/a; truncate -s 1G p/model.pt":  "limit of 1.0 GiB. The largest are:\n  1.0 GiB  model.pt\n  1 B      a\n",
 	} {
-		dir, _ := shell(t, script, nil)
-		if _, err := Pack(t.Context(), filepath.Join(dir, "p"), options(t, t.Errorf)); !strings.Contains(fmt.Sprint(err), want) {
+		dir, _ := runShell(t, script, nil)
+		if _, err := Pack(t.Context(), filepath.Join(dir, "p"), testOptions(t, t.Errorf)); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %q", script, err, want)
 		}
 	}
 	t.Setenv("PATH", "")
-	if _, err := Pack(t.Context(), ".", options(t, t.Errorf)); !strings.Contains(fmt.Sprint(err), "git is required") {
+	if _, err := Pack(t.Context(), ".", testOptions(t, t.Errorf)); !strings.Contains(fmt.Sprint(err), "git is required") {
 		t.Errorf("without git: %v", err)
 	}
 }
 
 func TestPack_AnEditChangesOnePart(t *testing.T) {
-	dir, _ := shell(t, "true", nil)
+	dir, _ := runShell(t, "true", nil)
 	random := rand.NewChaCha8([32]byte{})
 	rewrite := func(from, to, size int) []string {
 		for i, content := from, make([]byte, size); i < to; i++ {
@@ -138,11 +138,11 @@ func TestPack_AnEditChangesOnePart(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		archive, err := Pack(t.Context(), dir, options(t, t.Errorf))
+		archive, err := Pack(t.Context(), dir, testOptions(t, t.Errorf))
 		if err != nil {
 			t.Fatal(err)
 		}
-		shell(t, "tar xzm; diff -r . "+dir, cluster{}.upload(t, archive))
+		runShell(t, "tar xzm; diff -r . "+dir, fakeCluster{}.upload(t, archive))
 		return archive.IDs()
 	}
 	before := rewrite(0, 200, 50_000)
@@ -154,10 +154,10 @@ func TestPack_AnEditChangesOnePart(t *testing.T) {
 
 func TestPack_LargeFilesStayOutOfMemory(t *testing.T) {
 	const noiseBytes = 2*partBytes + 1
-	dir, _ := shell(t, fmt.Sprintf("seq 200000 >a; head -c %d /dev/urandom >b; seq 200000 >c", noiseBytes), nil)
+	dir, _ := runShell(t, fmt.Sprintf("seq 200000 >a; head -c %d /dev/urandom >b; seq 200000 >c", noiseBytes), nil)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	archive, err := Pack(t.Context(), dir, options(t, t.Errorf))
+	archive, err := Pack(t.Context(), dir, testOptions(t, t.Errorf))
 	runtime.ReadMemStats(&after)
 	if err != nil {
 		t.Fatal(err)
@@ -165,9 +165,9 @@ func TestPack_LargeFilesStayOutOfMemory(t *testing.T) {
 	if allocated := after.TotalAlloc - before.TotalAlloc; allocated > noiseBytes/2 {
 		t.Errorf("allocated %d bytes for a file of %d", allocated, noiseBytes)
 	}
-	whole := cluster{}.upload(t, archive)
-	shell(t, "tar xzm; diff -r . "+dir, whole)
-	if textBytes := len(whole) - noiseBytes; textBytes > 1_288_895 { // the size of one of the two
+	whole := fakeCluster{}.upload(t, archive)
+	runShell(t, "tar xzm; diff -r . "+dir, whole)
+	if textBytes := len(whole) - noiseBytes; textBytes > 1_288_895 { // the size of one of the two text files
 		t.Errorf("the text takes %d bytes, so it was not compressed", textBytes)
 	}
 }

@@ -56,6 +56,7 @@ func (s *spool) Write(data []byte) (int, error) {
 	return len(data), nil
 }
 
+// cut ends the current part, and starts the next one.
 func (s *spool) cut() {
 	size := s.end - s.start
 	s.parts = append(s.parts, Part{

@@ -14,7 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/nomad/taskconfig"
 )
 
-// passwordName is the gang file's variable for the registry's password.
+// passwordName is the name of the gang file's variable that holds the registry's password.
 const passwordName = "image_password"
 
 // Draft is the gang that the options describe. Request converts it for the API, and File renders it as HCL.
@@ -23,7 +23,8 @@ const passwordName = "image_password"
 // Errors can therefore quote an invalid duration, and the file shows "2d" instead of "48h0m0s".
 type Draft struct {
 	name string
-	// sections are the groups of attributes that empty lines separate in the file. Errors are listed in their order.
+	// sections holds the attributes in groups, which the file separates with empty lines. Errors are listed in the
+	// order of the attributes.
 	sections []object
 }
 
@@ -93,7 +94,8 @@ func (o *Options) programAttributes(argv []string) object {
 	out.setList(gang.OverrideArgs, argv[1:])
 	out.setMap(gang.OverrideEnv, o.env)
 
-	// These two are set only where they matter, so that other commands also run on nodes that predate them.
+	// spawns_workers and expand_variables are set only where they matter, so that other commands also run on nodes
+	// that predate these attributes.
 	if s, _ := o.shape(); s.gpus > 1 && *o.texts["processes"] == "node" {
 		out.set("spawns_workers", true)
 	}

@@ -31,7 +31,7 @@ func generate(args ...string) (File, error) {
 	return o.Draft(flags.Args()).File(), nil
 }
 
-func read(t rapid.TB, f File) gang.Spec {
+func parseSpec(t rapid.TB, f File) gang.Spec {
 	t.Helper()
 	literal, err := config.ExpandVariables("run.hcl", f.Source, config.VariableInputs{Assignments: f.Assignments})
 	if err != nil {
@@ -81,7 +81,7 @@ func TestFile_EqualsAWrittenGangFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := read(t, f), read(t, File{Source: []byte(written)}); !reflect.DeepEqual(got, want) {
+	if got, want := parseSpec(t, f), parseSpec(t, File{Source: []byte(written)}); !reflect.DeepEqual(got, want) {
 		t.Errorf("the generated file differs:\n%s", f.Source)
 	}
 	if strings.Contains(string(f.Source), "_secret") {
@@ -103,7 +103,7 @@ func TestFile_Shape(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if s := read(t, f); [2]int{s.GPUs, s.GPUsPerNode} != want {
+		if s := parseSpec(t, f); [2]int{s.GPUs, s.GPUsPerNode} != want {
 			t.Errorf("%q gives %d GPUs, %d per node; want %v", options, s.GPUs, s.GPUsPerNode, want)
 		}
 	}
@@ -133,7 +133,7 @@ func TestCheck_Refusals(t *testing.T) {
 	}
 }
 
-// The property follows an argument through HCL, and through what a keeper does to it.
+// An argument must survive being written to HCL, parsed again, and expanded as a keeper expands it.
 func TestFile_ArgumentsArriveUnchanged(t *testing.T) {
 	pieces := rapid.SampledFrom([]string{
 		"$", "{", "}", "%", "${", "%{", `"`, "'", `\`, " ", "\n", "\r", "\t", "\x1b", "~", "é", "海", "#", "1",
@@ -146,7 +146,7 @@ func TestFile_ArgumentsArriveUnchanged(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		overrides := read(t, f).Overrides
+		overrides := parseSpec(t, f).Overrides
 		var got []string
 		for _, arg := range overrides.Args {
 			marked := taskconfig.DeferRunVariables(arg, nil)

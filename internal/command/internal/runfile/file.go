@@ -14,7 +14,7 @@ import (
 
 // File is a gang file in HCL.
 type File struct {
-	// Source holds no secrets. It declares a variable for each.
+	// Source is the file's text. It holds no secrets, but declares a variable for each one.
 	Source []byte
 	// Assignments give those variables their values, as NAME=VALUE.
 	Assignments []string
@@ -22,7 +22,7 @@ type File struct {
 
 // File renders the gang as a gang file. Submitting that file is equivalent to submitting Request.
 func (d Draft) File() File {
-	w := fileWriter{file: hclwrite.NewEmptyFile(), table: attrs.ByName()}
+	w := fileWriter{file: hclwrite.NewEmptyFile(), attrsByName: attrs.ByName()}
 	block := hclwrite.NewBlock("gang", []string{d.name})
 	for i, section := range d.sections {
 		if i > 0 {
@@ -30,20 +30,20 @@ func (d Draft) File() File {
 		}
 		w.writeAttributes(block.Body(), section)
 	}
-	w.file.Body().AppendBlock(block) // after the variables that it uses
+	w.file.Body().AppendBlock(block) // the block follows the variables that it uses
 	return File{Source: hclwrite.Format(w.file.Bytes()), Assignments: w.assignments}
 }
 
 // fileWriter renders attributes, and declares a variable in file for each secret among them.
 type fileWriter struct {
 	file        *hclwrite.File
-	table       map[string]attrs.Attribute
+	attrsByName map[string]attrs.Attribute
 	assignments []string
 }
 
 func (w *fileWriter) writeAttributes(body *hclwrite.Body, attributes object) {
 	for _, a := range attributes {
-		if w.table[a.name].Block != nil {
+		if w.attrsByName[a.name].Block != nil {
 			w.writeAttributes(body.AppendNewBlock(a.name, nil).Body(), a.value.(object))
 		} else {
 			body.SetAttributeRaw(a.name, w.expression(a.value))

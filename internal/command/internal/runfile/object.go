@@ -21,14 +21,14 @@ type secret struct{ variable, value string }
 
 func (o *object) set(name string, value any) { *o = append(*o, attribute{name, value}) }
 
-// setList omits an empty list.
+// setList sets a list attribute, unless the list is empty.
 func (o *object) setList(name string, items []string) {
 	if len(items) > 0 {
 		o.set(name, items)
 	}
 }
 
-// setMap omits an empty map.
+// setMap sets a map attribute, unless the map is empty.
 func (o *object) setMap(name string, pairs map[string]string) {
 	if len(pairs) > 0 {
 		o.set(name, pairs)

@@ -38,7 +38,8 @@ type Options struct {
 	gpusPerNode int
 	nodes       string
 	imageUser   string
-	// texts and counts hold the options that are copied to their attribute, by its name.
+	// texts and counts hold the string and integer options that are copied unchanged to an attribute. They are keyed
+	// by the attribute's name.
 	texts   map[string]*string
 	counts  map[string]*int
 	after   []string
@@ -48,7 +49,7 @@ type Options struct {
 	volumes []gang.Volume
 }
 
-// textOptions are in the order of the gang file.
+// textOptions lists the options that copy a string to an attribute, in the order in which the gang file shows them.
 var textOptions = []struct{ attribute, value, usage string }{
 	{"template", DefaultTemplate, "Run in the template `NAME`, which must allow the overrides that the options need."},
 	{"tenant", "", "Run as the tenant `NAME` instead of the token's."},
@@ -86,8 +87,8 @@ func NewOptions(flags *flag.FlagSet, getenv func(string) string) *Options {
 	flags.Func(gang.FieldInclude, "Upload this `PATH` of the project even if git ignores it, or if it is a credential. May\nbe repeated.", o.addInclude)
 	flags.BoolVar(&o.Checkpoint, "checkpoint", false, "Keep $GANGD_CHECKPOINT_DIR across preemptions and lost nodes, so that the program can\nresume.")
 	flags.StringVar(&o.name, "name", "", "The gang's `NAME`. Default: that of the script or command.")
-	flags.Func("gpus", "Use `N` GPUs in total. Default: one on each node, or -gpus-per-node.", positive(&o.gpus))
-	flags.Func("gpus-per-node", "Use `N` GPUs on each node. Default: as many as fit.", positive(&o.gpusPerNode))
+	flags.Func("gpus", "Use `N` GPUs in total. Default: one on each node, or -gpus-per-node.", parsePositive(&o.gpus))
+	flags.Func("gpus-per-node", "Use `N` GPUs on each node. Default: as many as fit.", parsePositive(&o.gpusPerNode))
 	flags.StringVar(&o.nodes, "nodes", "", "Spread the GPUs over `N` nodes. An operator can instead list the nodes' names, with commas.")
 	flags.StringVar(&o.imageUser, "image-auth", "", "Pull the image as this `USER`, with the password in "+PasswordVariable+".")
 	flags.Func("after", "Start after the gang or array `ID` has succeeded. May be repeated.", o.addDependency)
@@ -98,8 +99,9 @@ func NewOptions(flags *flag.FlagSet, getenv func(string) string) *Options {
 	return o
 }
 
-// positive parses an option that is 0 only if it is omitted.
-func positive(into *int) func(string) error {
+// parsePositive returns a flag parser that accepts only positive integers. A value of 0 therefore means that the
+// option was omitted.
+func parsePositive(into *int) func(string) error {
 	return func(text string) error {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 1 {
@@ -110,7 +112,7 @@ func positive(into *int) func(string) error {
 	}
 }
 
-// declareCount declares an integer option for which 0 differs from the default.
+// declareCount declares an integer option for which an explicit 0 differs from omitting the option.
 func (o *Options) declareCount(flags *flag.FlagSet, attribute, usage string) {
 	flags.Func(optionName(attribute), usage, func(text string) error {
 		n, err := strconv.Atoi(text)
@@ -144,7 +146,8 @@ func (o *Options) addVariable(text string) error {
 	return nil
 }
 
-// addSecret only records its argument, because the flag package would quote an invalid one, and so show a secret.
+// addSecret records a secret's name without validating it, which Check does later. If it returned an error, the flag
+// package would quote the argument, which may contain the secret.
 func (o *Options) addSecret(name string) error {
 	o.secrets[name] = o.getenv(name)
 	return nil
@@ -185,7 +188,7 @@ func (o *Options) IsArray() bool { return *o.texts["array"] != "" }
 // HasDefaultTemplate reports whether the user left the template to gangd.
 func (o *Options) HasDefaultTemplate() bool { return *o.texts["template"] == DefaultTemplate }
 
-// optionName is the flag that sets an attribute.
+// optionName returns the name of the flag that sets an attribute.
 func optionName(attribute string) string {
 	switch attribute {
 	case "labels":

@@ -75,12 +75,12 @@ func specsFromFile(d Draft) ([]gang.Spec, error) {
 	return config.ParseGangs("run.hcl", src)
 }
 
-// Equal specifications also have equal idempotency digests.
+// The request and the file must give equal specifications, and therefore equal idempotency digests.
 func TestDraft_RequestEqualsThePrintedFile(t *testing.T) {
 	commands := rapid.SampledFrom([][]string{{"true"}, {"python", "train.py", "--lr", "3e-4"}, {"sh", "-c", "echo ${RANK}", ""}})
 	var accepted, rejected int
 	rapid.Check(t, func(t *rapid.T) {
-		for range 10 { // command lines in each case
+		for range 10 { // each case tries 10 command lines
 			flags := flag.NewFlagSet("run", flag.ContinueOnError)
 			flags.SetOutput(io.Discard)
 			o := NewOptions(flags, func(name string) string { return environment[name] })

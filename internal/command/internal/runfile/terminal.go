@@ -7,11 +7,12 @@ package runfile
 // TerminalTimeLimit is the default max_run of a gang with a terminal.
 const TerminalTimeLimit = "4h"
 
-// makePipe is part of both scripts, because either may start first.
+// makePipe creates the named pipe. holdScript and sessionScript both include it, because either may start first.
 const makePipe = `pipe=/tmp/gangd-terminal-$GANGD_GANG_ID-$GANGD_ATTEMPT; mkfifo "$pipe" 2>/dev/null`
 
-// holdScript reads two lines: a greeting, and the session's exit code. Until the greeting, a timer keeps the
-// pipe open for at most a minute. The last second lets the session deliver its remaining output.
+// holdScript holds the GPUs while the terminal is connected. It reads two lines from the pipe: a greeting, and the
+// session's exit code. Until the greeting arrives, a timer keeps the pipe open for at most a minute. The final sleep
+// lets the session deliver its remaining output.
 const holdScript = `[ "$NODE_RANK" = 0 ] || exec sleep 999999999
 ` + makePipe + `
 sleep 60 >"$pipe" &
@@ -23,7 +24,8 @@ read status || { echo "the terminal is disconnected" >&2; exit 129; }
 sleep 1
 exit "$status"`
 
-// sessionScript survives Ctrl-C, which is for the command. The command's background processes do not inherit the pipe.
+// sessionScript runs the user's command, and writes its exit code to the pipe. The script survives Ctrl-C, which is
+// meant for the command. The command's background processes do not inherit the pipe.
 const sessionScript = makePipe + `
 exec 9>"$pipe"
 echo connected >&9
@@ -33,12 +35,12 @@ status=$?
 echo "$status" >&9
 exit "$status"`
 
-// holdCommand is the command of a gang with a terminal.
+// holdCommand returns the command of a gang with a terminal.
 func holdCommand() []string {
 	return []string{"/bin/sh", "-c", holdScript}
 }
 
-// SessionCommand returns what to execute in the terminal of such a gang, so that it runs argv.
+// SessionCommand returns the command that runs argv in a gang's terminal, and ends the gang when argv exits.
 func SessionCommand(argv []string) []string {
 	return append([]string{"/bin/sh", "-c", sessionScript, "gangd"}, argv...)
 }

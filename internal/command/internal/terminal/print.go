@@ -16,15 +16,15 @@ func (t *Terminal) FutureTime(at int64) string {
 	if at == 0 {
 		return ""
 	}
-	left := display.UnixMilli(at).Sub(t.Now())
-	if left <= 0 {
+	remaining := display.UnixMilli(at).Sub(t.Now())
+	if remaining <= 0 {
 		return "now"
 	}
 	layout := time.TimeOnly
-	if left >= 24*time.Hour {
+	if remaining >= 24*time.Hour {
 		layout = time.DateTime
 	}
-	return fmt.Sprintf("in %s, at %s UTC", display.Duration(left), display.UnixMilli(at).UTC().Format(layout))
+	return fmt.Sprintf("in %s, at %s UTC", display.Duration(remaining), display.UnixMilli(at).UTC().Format(layout))
 }
 
 // Warn prints a warning of one line to standard error.

@@ -29,7 +29,7 @@ type Terminal struct {
 
 // File returns the stream as a file if it is a terminal, and otherwise nil.
 func File(stream any) *os.File {
-	if f, is := stream.(*os.File); is && term.IsTerminal(int(f.Fd())) {
+	if f, isFile := stream.(*os.File); isFile && term.IsTerminal(int(f.Fd())) {
 		return f
 	}
 	return nil

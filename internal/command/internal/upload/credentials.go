@@ -16,7 +16,7 @@ import (
 // CredentialFinder returns a Finder that also recognizes the caller's own token, in a file of any name.
 func CredentialFinder(ctx context.Context, t *terminal.Terminal) *credential.Finder {
 	inUse, _ := connect.Token(t)                           // connecting reports an unusable token
-	inFile, _ := os.ReadFile(t.Getenv("GANGD_TOKEN_FILE")) // it differs from inUse if GANGD_TOKEN is set
+	inFile, _ := os.ReadFile(t.Getenv("GANGD_TOKEN_FILE")) // the file's token differs from inUse if GANGD_TOKEN is set
 	tokens := []string{inUse, strings.TrimSpace(string(inFile))}
 	if dev, err := connect.DefaultDevCredentials(ctx, t); err == nil {
 		tokens = append(tokens, dev.GangdToken)
@@ -46,13 +46,13 @@ func (l *LocalFiles) refuseCredentials(isNomadJob bool) error {
 // withoutNamed returns the findings without duplicates, and without the files that a files attribute lists
 // individually.
 func (l *LocalFiles) withoutNamed(findings []credential.Finding) []credential.Finding {
-	var kept []credential.Finding
+	var remaining []credential.Finding
 	for _, found := range findings {
 		info, err := os.Stat(found.Path)
 		isNamed := err == nil && slices.ContainsFunc(l.named, func(named os.FileInfo) bool { return os.SameFile(named, info) })
-		if !isNamed && !slices.Contains(kept, found) {
-			kept = append(kept, found)
+		if !isNamed && !slices.Contains(remaining, found) {
+			remaining = append(remaining, found)
 		}
 	}
-	return kept
+	return remaining
 }

@@ -25,7 +25,7 @@ import (
 type LocalFiles struct {
 	// dir is the base of relative paths.
 	dir      string
-	Files    map[string]localFile // by upload ID
+	Files    map[string]localFile // keyed by upload ID
 	Projects []project.Archive
 
 	finder *credential.Finder
@@ -44,6 +44,7 @@ func NewLocalFiles(gangFile string, finder *credential.Finder) *LocalFiles {
 	return &LocalFiles{dir: filepath.Dir(gangFile), finder: finder, Files: make(map[string]localFile)}
 }
 
+// locate resolves a path that is relative to the gang file.
 func (l *LocalFiles) locate(local string) string {
 	if filepath.IsAbs(local) {
 		return local
@@ -52,7 +53,7 @@ func (l *LocalFiles) locate(local string) string {
 }
 
 // ResolveAll returns the gang file src with upload IDs in place of its local files and projects, and records them for
-// upload. stored is passed to project.Options.
+// upload. stored reports whether the cluster already has an upload.
 func (l *LocalFiles) ResolveAll(ctx context.Context, t *terminal.Terminal, path string, src []byte, isNomadJob bool, stored func(id string) bool) ([]byte, error) {
 	src, err := config.ResolveFiles(cmdline.FileName(path), src, l.resolve)
 	if err != nil {
@@ -61,7 +62,7 @@ func (l *LocalFiles) ResolveAll(ctx context.Context, t *terminal.Terminal, path 
 	warn := func(format string, args ...any) {
 		fmt.Fprintf(t.Err, "%s: warning: project: %s\n", display.Clean(cmdline.FileName(path)), fmt.Sprintf(format, args...))
 	}
-	ids := make(map[string][]string) // the gangs of a file often share a project
+	ids := make(map[string][]string) // packed projects are cached, because the gangs of a file often share one
 	src, err = config.ResolveProjects(cmdline.FileName(path), src, func(dir string, include []string) ([]string, error) {
 		key := fmt.Sprintf("%q %q", dir, include)
 		if ids[key] != nil {

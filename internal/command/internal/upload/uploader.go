@@ -55,7 +55,8 @@ func (u *Uploader) Has(id string) bool {
 	return stored[id]
 }
 
-// AssumeStored replaces Uploader.Has in a command that only checks a gang file.
+// AssumeStored reports that the cluster has every upload. A command that only checks a gang file uses it instead of
+// Uploader.Has.
 func AssumeStored(string) bool { return true }
 
 // sendMissing sends the uploads that the cluster lacks, and returns their size in bytes. At most gang.MaxFileBytes are
@@ -89,7 +90,7 @@ func (u *Uploader) sendMissing(ctx context.Context, uploads []pendingUpload) (se
 	return sent, group.Wait()
 }
 
-// SendFiles uploads local files, by upload ID.
+// SendFiles uploads the local files that the cluster lacks. files is keyed by upload ID.
 func (u *Uploader) SendFiles(ctx context.Context, files map[string]localFile) error {
 	var uploads []pendingUpload
 	for _, id := range slices.Sorted(maps.Keys(files)) {

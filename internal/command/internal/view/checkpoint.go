@@ -63,19 +63,19 @@ func HasCheckpoint(g client.Gang, now time.Time) bool {
 // never was one.
 func FinalCheckpointText(t *terminal.Terminal, g client.Gang) string {
 	const layout = "2006-01-02 15:04 UTC"
-	f := g.FinalCheckpoint
-	if f == nil {
+	final := g.FinalCheckpoint
+	if final == nil {
 		return ""
 	}
-	if f.Shared {
+	if final.Shared {
 		return fmt.Sprintf("is in %s/checkpoint, below the template's checkpoint_dir", g.ID)
 	}
-	until := time.UnixMilli(f.RetainedUntil).UTC().Format(layout)
+	until := time.UnixMilli(final.RetainedUntil).UTC().Format(layout)
 	if !g.HasFinalCheckpoint(t.Now()) {
 		return "expired at " + until
 	}
-	size := display.Bytes(f.Bytes)
-	if f.RetainedUntil != 0 {
+	size := display.Bytes(final.Bytes)
+	if final.RetainedUntil != 0 {
 		size += ", until " + until
 	}
 	return fmt.Sprintf("is kept (%s): gangd download -checkpoint %s PATH", size, g.ID)

@@ -12,40 +12,40 @@ import (
 )
 
 // ShowExplanation prints the output of "gangd explain".
-func ShowExplanation(t *terminal.Terminal, o client.Explanation) {
-	fmt.Fprintln(t.Out, display.Clean(summary(t, o)))
-	wait := cmp.Or(o.Wait, new(client.WaitReason))
-	t.Section(WaitHeading(o.Code), display.KeyValues([][2]string{
-		{"Position", queuePositionText(o)}, {"Code", string(o.Code)}, {"Expected start", t.FutureTime(o.Starts)},
+func ShowExplanation(t *terminal.Terminal, e client.Explanation) {
+	fmt.Fprintln(t.Out, display.Clean(summary(t, e)))
+	wait := cmp.Or(e.Wait, new(client.WaitReason))
+	t.Section(WaitHeading(e.Code), display.KeyValues([][2]string{
+		{"Position", queuePositionText(e)}, {"Code", string(e.Code)}, {"Expected start", t.FutureTime(e.Starts)},
 		{"Blocked by", wait.BlockedBy}, {"Preempting", strings.Join(wait.Victims, ", ")},
 	}))
 	t.Section("Blocker", blockerDetails(t, wait.Blocker))
-	t.Section("Model", modelLocationText(o.ModelLocation))
-	t.Section("Dependencies", DependencyTable(o.Gang))
-	if len(o.Ahead) > 0 {
+	t.Section("Model", modelLocationText(e.ModelLocation))
+	t.Section("Dependencies", DependencyTable(e.Gang))
+	if len(e.Ahead) > 0 {
 		rows := [][]string{{"Gang ahead", "Tier", "Tenant", "GPUs", "Code"}}
-		for _, a := range o.Ahead {
+		for _, a := range e.Ahead {
 			rows = append(rows, []string{a.ID, a.Tier, a.Tenant, fmt.Sprint(a.GPUs), string(a.Code)})
 		}
 		t.Section("Order", display.Table(rows))
-		if more := o.Position - 1 - len(o.Ahead); more > 0 {
+		if more := e.Position - 1 - len(e.Ahead); more > 0 {
 			fmt.Fprintf(t.Out, "and %d more\n", more)
 		}
 	}
 	t.Section("Run", display.KeyValues([][2]string{
-		{"GPUs", actualGPUsText(o)}, {"Started", startedText(t, o)}, {"Expected end", t.FutureTime(o.Ends)}, {"Preemptible", t.FutureTime(o.Protected)},
+		{"GPUs", actualGPUsText(e)}, {"Started", startedText(t, e)}, {"Expected end", t.FutureTime(e.Ends)}, {"Preemptible", t.FutureTime(e.Protected)},
 	}))
-	t.Section("Checkpoint", checkpointDetails(t, o.Gang))
-	t.Section("Last save", display.Clean(o.StopError))
-	t.Section("Attempts", attemptCostTable(t, o.Gang))
-	t.Section("Warning", display.Clean(PreemptionWarning(o.Gang)))
+	t.Section("Checkpoint", checkpointDetails(t, e.Gang))
+	t.Section("Last save", display.Clean(e.StopError))
+	t.Section("Attempts", attemptCostTable(t, e.Gang))
+	t.Section("Warning", display.Clean(PreemptionWarning(e.Gang)))
 }
 
 func blockerDetails(t *terminal.Terminal, b client.Blocker) string {
 	if b.Protection == "" {
 		return ""
 	}
-	in := func(ms int64) string {
+	timeIn := func(ms int64) string {
 		if ms == 0 {
 			return ""
 		}
@@ -53,54 +53,54 @@ func blockerDetails(t *terminal.Terminal, b client.Blocker) string {
 	}
 	return display.KeyValues([][2]string{
 		{"Gang", cmp.Or(b.ID, "another tenant's")}, {"Protection", b.Protection + ": " + b.Detail},
-		{"Protection ends", cmp.Or(in(b.ForMillis), "at no fixed time")}, {"Expected end", in(b.EndsInMillis)},
+		{"Protection ends", cmp.Or(timeIn(b.ForMillis), "at no fixed time")}, {"Expected end", timeIn(b.EndsInMillis)},
 	})
 }
 
 // summary returns the first line of an explanation: the gang's state and the main reason for it.
-func summary(t *terminal.Terminal, o client.Explanation) string {
+func summary(t *terminal.Terminal, e client.Explanation) string {
 	switch {
-	case o.Code == client.WaitBlobStore || o.Code == client.WaitNodeSuspect || o.Code == client.WaitLastSave:
-		return fmt.Sprintf("%s is %s: %s", o.ID, o.State, o.Reason)
-	case o.Code == client.WaitHeld && o.State != client.Queued:
-		return fmt.Sprintf("%s is %s: %s; %s", o.ID, TargetText(o.Gang), o.Why, o.Reason)
-	case o.Reason != "":
-		return fmt.Sprintf("%s is pending: %s", o.ID, o.Reason)
-	case o.State == client.Cancelled:
-		return fmt.Sprintf("%s was %s", o.ID, cmp.Or(o.Why, string(o.State)))
-	case o.State.Terminal() && o.Why != "":
-		return fmt.Sprintf("%s has %s: %s", o.ID, o.State, o.Why)
-	case o.State.Terminal():
-		return fmt.Sprintf("%s has %s", o.ID, o.State)
-	case o.State == client.Preempting || o.State == client.Recovering || o.State == client.Stopping:
-		return fmt.Sprintf("%s is %s: %s", o.ID, TargetText(o.Gang), o.Why)
+	case e.Code == client.WaitBlobStore || e.Code == client.WaitNodeSuspect || e.Code == client.WaitLastSave:
+		return fmt.Sprintf("%s is %s: %s", e.ID, e.State, e.Reason)
+	case e.Code == client.WaitHeld && e.State != client.Queued:
+		return fmt.Sprintf("%s is %s: %s; %s", e.ID, TargetText(e.Gang), e.Why, e.Reason)
+	case e.Reason != "":
+		return fmt.Sprintf("%s is pending: %s", e.ID, e.Reason)
+	case e.State == client.Cancelled:
+		return fmt.Sprintf("%s was %s", e.ID, cmp.Or(e.Why, string(e.State)))
+	case e.State.Terminal() && e.Why != "":
+		return fmt.Sprintf("%s has %s: %s", e.ID, e.State, e.Why)
+	case e.State.Terminal():
+		return fmt.Sprintf("%s has %s", e.ID, e.State)
+	case e.State == client.Preempting || e.State == client.Recovering || e.State == client.Stopping:
+		return fmt.Sprintf("%s is %s: %s", e.ID, TargetText(e.Gang), e.Why)
 	}
-	return fmt.Sprintf("%s is %s", o.ID, o.State)
+	return fmt.Sprintf("%s is %s", e.ID, e.State)
 }
 
-func queuePositionText(o client.Explanation) string {
-	if o.Position == 0 {
+func queuePositionText(e client.Explanation) string {
+	if e.Position == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%d of %d", o.Position, o.Waiting)
+	return fmt.Sprintf("%d of %d", e.Position, e.Waiting)
 }
 
-func startedText(t *terminal.Terminal, o client.Explanation) string {
-	if !o.State.Placed() {
+func startedText(t *terminal.Terminal, e client.Explanation) string {
+	if !e.State.Placed() {
 		return ""
 	}
-	return t.PastTime(o.Times.Started)
+	return t.PastTime(e.Times.Started)
 }
 
 // actualGPUsText returns the size at which a gang runs, with its preferred size if that differs.
-func actualGPUsText(o client.Explanation) string {
-	switch gpus := o.Size(); {
-	case len(o.Members) == 0 || !o.State.Placed():
+func actualGPUsText(e client.Explanation) string {
+	switch gpus := e.Size(); {
+	case len(e.Members) == 0 || !e.State.Placed():
 		return ""
-	case gpus == o.GPUs:
+	case gpus == e.GPUs:
 		return fmt.Sprint(gpus)
 	default:
-		return fmt.Sprintf("%d (preferred: %d)", gpus, o.GPUs)
+		return fmt.Sprintf("%d (preferred: %d)", gpus, e.GPUs)
 	}
 }
 
@@ -117,7 +117,7 @@ func attemptCostTable(t *terminal.Terminal, g client.Gang) string {
 		}
 		why := a.Why
 		if a.For != "" {
-			why = "" // it would only repeat the For column
+			why = "" // the reason would only repeat the For column
 		}
 		ended := display.Duration(t.Now().Sub(display.UnixMilli(a.Ended))) + " ago"
 		rows = append(rows, []string{fmt.Sprint(a.N), ended, ran, causeText(a), a.For, savedStep(a), display.GPUTime(a.LostGPUMillis), why})

@@ -31,7 +31,7 @@ func TestSummary_CancelledGang(t *testing.T) {
 	for why, want := range map[string]string{"": "sea was cancelled", "cancelled": "sea was cancelled", "cancelled while it waited": "sea was cancelled while it waited"} {
 		o := client.Explanation{Gang: client.Gang{ID: "sea", State: client.Cancelled, Why: why}}
 		if got := summary(new(terminal.Terminal), o); got != want {
-			t.Errorf("%q: %s", why, got)
+			t.Errorf("reason %q: got the summary %s", why, got)
 		}
 	}
 }

@@ -76,7 +76,7 @@ func PlacementText(g client.Gang) string {
 
 // MemberZeroNote explains why a gang is still running after member 0 has exited, or returns "".
 func MemberZeroNote(g client.Gang) string {
-	hasProtocol := HasSteps(g.Progress) // end_with_member_0 would be refused
+	hasProtocol := HasSteps(g.Progress) // a runner reports steps, and cannot use end_with_member_0
 	if len(g.Lanes) == 0 || !g.Lanes[0].Done || g.Spec == nil || g.Spec.EndWithMemberZero || hasProtocol {
 		return ""
 	}

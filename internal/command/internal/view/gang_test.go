@@ -31,10 +31,10 @@ func TestPrintIDs_WarnsOnlyIfNoNodeMatches(t *testing.T) {
 func TestLogsCommand_PointsToNomadIfTheTaskNeverStarted(t *testing.T) {
 	g := client.Gang{State: client.Failed, Attempt: 1, Attempts: []client.Attempt{{N: 1, Why: "it did not start", Members: []client.AttemptMember{{Allocation: "4b0d571c-1"}}}}}
 	if got, want := LogsCommand(g), "nomad alloc status 4b0d571c"; got != want {
-		t.Errorf("it says %q, want %q", got, want)
+		t.Errorf("LogsCommand = %q, want %q", got, want)
 	}
 	g.Times.Admitted = 1
 	if got, want := LogsCommand(g), "gangd logs "+g.ID; got != want {
-		t.Errorf("it says %q, want %q", got, want)
+		t.Errorf("LogsCommand = %q, want %q", got, want)
 	}
 }

@@ -19,30 +19,30 @@ func PrintGangs(t *terminal.Terminal, gangs []client.Gang, user string) {
 		fmt.Fprintln(t.Out, "No gangs")
 		return
 	}
-	shared := slices.ContainsFunc(gangs, func(g client.Gang) bool { return g.User != user || g.Submitter != gangs[0].Submitter })
+	showSubmitters := slices.ContainsFunc(gangs, func(g client.Gang) bool { return g.User != user || g.Submitter != gangs[0].Submitter })
 	rows := [][]string{{"ID", "Tier", "Tenant", "GPUs", "State", "Step", "Util", "Age", "Submitter", "Reason"}}
 	for _, g := range gangs {
 		submitter := ""
-		if shared {
+		if showSubmitters {
 			submitter = SubmitterText(g)
 		}
 		id := g.ID
 		state := StateText(g)
 		step := StepText(g.Progress)
-		used := utilizationCell(g)
+		utilization := utilizationCell(g)
 		why := cmp.Or(g.IdleWarning, whyText(g))
 		if g.Array != nil && len(g.ArrayCounts) > 0 {
 			id = g.Array.ID
 			step = ""
-			used = ""
+			utilization = ""
 			state, why = arrayLine(g)
 		}
-		rows = append(rows, []string{id, g.Tier, g.Tenant, fmt.Sprint(g.Size()), state, step, used, display.Duration(t.Now().Sub(display.UnixMilli(g.Accepted))), submitter, why})
+		rows = append(rows, []string{id, g.Tier, g.Tenant, fmt.Sprint(g.Size()), state, step, utilization, display.Duration(t.Now().Sub(display.UnixMilli(g.Accepted))), submitter, why})
 	}
 	fmt.Fprintln(t.Out, t.Fit(display.Table(rows)))
 }
 
-// arrayLine describes an array that is listed as its first element.
+// arrayLine returns the State and Reason cells for an array, which a list represents by its first element g.
 func arrayLine(g client.Gang) (state, why string) {
 	var elements []ganginfo.Status
 	for state := range g.ArrayCounts {
@@ -65,7 +65,7 @@ func PrintIDs(t *terminal.Terminal, accepted client.Gangs, asJSON bool) int {
 		return t.PrintJSON(accepted)
 	}
 	for _, g := range FirstOfGroups(accepted.Gangs) {
-		if g.Code == client.WaitConstraint { // waiting is unlikely to help
+		if g.Code == client.WaitConstraint { // no node matches, so waiting is unlikely to help
 			fmt.Fprintf(t.Err, "Warning: %s cannot start yet: %s\n", GroupID(g), display.Clean(g.Reason))
 		}
 		fmt.Fprintln(t.Out, GroupID(g))

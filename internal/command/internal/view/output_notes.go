@@ -23,7 +23,7 @@ func OutputNotes(g client.Gang) (notes []string) {
 			notes = append(notes, fmt.Sprintf("member %d: %s", o.Member, display.Clean(o.Warning)))
 		}
 	}
-	if len(g.PartialAttempts) > 0 && !g.MoreOutput { // otherwise the output includes it
+	if len(g.PartialAttempts) > 0 && !g.MoreOutput { // with MoreOutput, an ordinary download already includes the partial output
 		option := fmt.Sprint("-attempt ", g.PartialAttempts[0])
 		if g.State.Terminal() && g.State != client.Succeeded {
 			option = "-partial"

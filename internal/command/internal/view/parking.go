@@ -85,14 +85,14 @@ func ParkingOfGang(g client.Gang, nodes []client.NodeStatus) (lanes []client.Lan
 		}
 	}
 	for _, m := range g.Lanes {
-		if l, parks := byID[m.Lane]; parks {
+		if l, canPark := byID[m.Lane]; canPark {
 			lanes = append(lanes, l)
 		}
 	}
 	return lanes
 }
 
-// modelLocationText lists where a model is available, starting with the fastest to use.
+// modelLocationText lists where a model is available, starting with the place from which it is ready soonest.
 func modelLocationText(l *client.ModelLocation) string {
 	if l == nil {
 		return ""
@@ -113,13 +113,13 @@ func modelLocationText(l *client.ModelLocation) string {
 	if len(places) == 0 {
 		places = []string{nowhere}
 	}
-	took := func(ms int64) string {
+	durationText := func(ms int64) string {
 		if ms == 0 {
 			return ""
 		}
 		return display.Duration(time.Duration(ms) * time.Millisecond)
 	}
 	return display.KeyValues([][2]string{
-		{"Name", l.Model}, {"Location", strings.Join(places, ", ")}, {"Wake time", took(l.WakeMillis)}, {"Load time", took(l.LoadMillis)},
+		{"Name", l.Model}, {"Location", strings.Join(places, ", ")}, {"Wake time", durationText(l.WakeMillis)}, {"Load time", durationText(l.LoadMillis)},
 	})
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/display"
 )
 
-// HasSteps reports whether progress is known. It is not for an ordinary program, or for a runner before its first
-// report.
+// HasSteps reports whether the progress includes a number of steps. It includes none for an ordinary program, or for
+// a runner before its first report.
 func HasSteps(p *client.Progress) bool { return p != nil && p.Steps > 0 }
 
 // ProgressText returns a progress bar with the step, stage, speed and ETA. since is the time since the last step was
@@ -20,8 +20,8 @@ func ProgressText(p client.Progress, since time.Duration, width int) string {
 		return display.Clean(p.Stage)
 	}
 	share := min(max(float64(p.Step)/float64(p.Steps), 0), 1)
-	full := int(share * float64(width))
-	text := fmt.Sprintf("[%s%s] %3.0f%%", strings.Repeat("#", full), strings.Repeat(".", width-full), share*100)
+	filled := int(share * float64(width))
+	text := fmt.Sprintf("[%s%s] %3.0f%%", strings.Repeat("#", filled), strings.Repeat(".", width-filled), share*100)
 	for _, part := range []string{StepText(&p), p.Stage, speedText(p), etaText(p, since)} {
 		if part != "" {
 			text += "  " + part
@@ -41,10 +41,10 @@ func speedText(p client.Progress) string {
 }
 
 func etaText(p client.Progress, since time.Duration) string {
-	left := p.Steps - p.Step
-	if left <= 0 || p.StepMillis <= 0 {
+	stepsLeft := p.Steps - p.Step
+	if stepsLeft <= 0 || p.StepMillis <= 0 {
 		return ""
 	}
-	eta := time.Duration(float64(left)*p.StepMillis*float64(time.Millisecond)) - since
+	eta := time.Duration(float64(stepsLeft)*p.StepMillis*float64(time.Millisecond)) - since
 	return "ETA " + display.Duration(eta)
 }
