@@ -183,7 +183,7 @@ func (s settings) addPools(a *config.Agent) {
 	s["autoscaling"] = settings{"max_hourly_cost": c.MaxHourlyCost, "max_spot_share": c.MaxSpotShare, "scale_down_delay": c.ScaleDownAfter}
 	for _, p := range c.Pools {
 		s["pool."+p.Name] = settings{
-			"node_class": p.NodeClass, "gpu": p.GPU, "gpus": p.GPUs, "gpu_memory": p.GPUMemoryMiB, "cpu": p.Room.CPUMHz, "memory": p.Room.MemoryMiB,
+			"node_class": p.NodeClass, "gpu": p.GPU, "gpus": p.GPUs, "gpu_memory": p.GPUMemoryMiB, "cpu": p.Allocatable.CPUMHz, "memory": p.Allocatable.MemoryMiB,
 			"min": p.Min, "max": p.Max, "hourly_price": p.Price, "spot": p.Spot, "boot_time": p.Boot, "datacenter": p.Datacenter,
 		}
 		s["pool."+p.Name+".boot_timeout"] = ifSet(p.OrderTimeout)

@@ -221,7 +221,7 @@ func drainSpool(t *testing.T, stateDir string) {
 	defer cancel()
 	u := &spool.Uploader{StateDir: stateDir, OutageTimeout: 30 * time.Second, Changed: func() {}, Log: hclog.Default()}
 	uploader.Go(func() { u.Serve(ctx) })
-	for spool.Pending(stateDir) {
+	for spool.HasPendingUploads(stateDir) {
 		if ctx.Err() != nil {
 			t.Fatal("the spool still has entries after a minute")
 		}

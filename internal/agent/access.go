@@ -7,9 +7,9 @@ import (
 
 // accessOf extracts what the doctor needs to find gaps in tenant policy.
 func accessOf(cfg *config.Agent) doctor.Access {
-	access := doctor.Access{Authenticated: cfg.Auth.OperatorTokenFile != "", Policy: cfg.Policy, Tiers: make(map[string]bool)}
+	access := doctor.Access{Authenticated: cfg.Auth.OperatorTokenFile != "", Policy: cfg.Policy, TierPreempts: make(map[string]bool)}
 	for _, tier := range cfg.Rules.Tiers {
-		access.Tiers[tier.Name] = len(tier.Preempts) > 0
+		access.TierPreempts[tier.Name] = len(tier.Preempts) > 0
 	}
 	if cfg.Videos != nil {
 		for _, m := range cfg.Videos.Catalog.Models {

@@ -157,14 +157,14 @@ func (c *checkup) gatherFacts(ctx context.Context) {
 		return
 	}
 	c.facts.IsLeader = true
-	c.facts.Known = make(map[gang.LaneID]bool)
+	c.facts.KnownLanes = make(map[gang.LaneID]bool)
 	c.facts.Conditions = append(c.facts.Conditions, after.Conditions...)
 	states := make(map[gang.LaneID]gang.LaneState)
 	for _, l := range before.Lanes {
 		states[l.ID] = l.State
 	}
 	for _, l := range after.Lanes {
-		c.facts.Known[l.ID] = true
+		c.facts.KnownLanes[l.ID] = true
 		if states[l.ID] == l.State {
 			c.facts.Lanes = append(c.facts.Lanes, l)
 		}
@@ -269,7 +269,7 @@ func (c *checkup) checkNomad(ctx context.Context, census *coordinator.Census) {
 	port := &nomadPort{pool: c.cfg.Nomad.NodePool}
 	for _, n := range snapshot.Nodes {
 		if port.inPool(n) {
-			node := doctor.Node{Name: n.Name, Ready: n.Status == nomad.NodeReady, Driver: n.Driver, GPUs: len(n.Devices), Meta: n.Meta, DuplicateGroups: n.DuplicateGroups}
+			node := doctor.Node{Name: n.Name, Ready: n.Status == nomad.NodeReady, DriverProblem: n.Driver, GPUs: len(n.Devices), Meta: n.Meta, DuplicateGroups: n.DuplicateGroups}
 			if n.Properties != nil {
 				node.Attributes = n.Properties.Attributes
 			}

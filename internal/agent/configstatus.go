@@ -83,7 +83,7 @@ func loadStatuses(ctx context.Context, store *consul.Store) (current map[string]
 func pruneStatuses(ctx context.Context, store *consul.Store, tlsConfig config.TLS) error {
 	current, addresses, err := loadStatuses(ctx, store)
 	for name, address := range addresses {
-		if _, ok := current[name]; !ok && awaitHealth(ctx, tlsConfig, address, false).Unready == "" {
+		if _, ok := current[name]; !ok && awaitHealth(ctx, tlsConfig, address, false).UnreadyReason == "" {
 			err = errors.Join(err, store.DeleteStatus(ctx, name))
 		}
 	}

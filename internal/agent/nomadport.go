@@ -168,8 +168,8 @@ func (p *nomadPort) nodeView(n nomad.Node) msg.NodeView {
 		ID: n.ID, Name: n.Name, Class: n.Class, Domains: domainsOf(n, p.topology), OtherJobs: n.Foreign.Occupied,
 		Ready: n.Status == nomad.NodeReady, Down: n.Status == nomad.NodeDown, Eligible: n.Eligible, Draining: n.Draining,
 		Devices:  make(map[string]msg.GPUView),
-		Capacity: cluster.Room{CPUMHz: n.CPUMHz, MemoryMiB: n.MemoryMiB}, CoreMHz: n.CoreMHz,
-		Foreign: cluster.Room{CPUMHz: n.Foreign.CPUMHz, MemoryMiB: n.Foreign.MemoryMiB}, HeldBy: n.Foreign.Devices,
+		Capacity: cluster.Resources{CPUMHz: n.CPUMHz, MemoryMiB: n.MemoryMiB}, CoreMHz: n.CoreMHz,
+		Foreign: cluster.Resources{CPUMHz: n.Foreign.CPUMHz, MemoryMiB: n.Foreign.MemoryMiB}, HeldBy: n.Foreign.Devices,
 	}
 	if len(n.Devices) > 0 {
 		v.Properties = n.Properties

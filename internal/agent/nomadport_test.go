@@ -140,7 +140,7 @@ func TestResync_KeepsTheOrderOfLanes(t *testing.T) {
 func TestNode_ConvertsCPUAndMemory(t *testing.T) {
 	n := nomad.Node{ID: "n", CPUMHz: 4700, CoreMHz: 2400, MemoryMiB: 24_000, Foreign: nomad.Foreign{CPUMHz: 950, MemoryMiB: 2080, Devices: map[string]string{"GPU-0": "notebook"}}}
 	v := (&nomadPort{}).inputs(nomad.NodeChanged{Node: n})[0].(msg.NodeChanged).Node
-	if v.Capacity != (cluster.Room{CPUMHz: 4700, MemoryMiB: 24_000}) || v.CoreMHz != 2400 || v.Foreign != (cluster.Room{CPUMHz: 950, MemoryMiB: 2080}) || v.HeldBy["GPU-0"] != "notebook" {
+	if v.Capacity != (cluster.Resources{CPUMHz: 4700, MemoryMiB: 24_000}) || v.CoreMHz != 2400 || v.Foreign != (cluster.Resources{CPUMHz: 950, MemoryMiB: 2080}) || v.HeldBy["GPU-0"] != "notebook" {
 		t.Errorf("node %+v was converted to %+v, with the wrong CPU or memory", n, v)
 	}
 }

@@ -30,7 +30,7 @@ func (p *nomadPort) liveLanes(all nomad.Resync) (out []gang.LaneID) {
 
 // reportMissingRecords explains why there is no leader, if Consul has no gang records although lanes are running.
 func (c *checkup) reportMissingRecords() {
-	if store := c.facts.Consul; store.Err == nil && (store.Leader == "" || store.Idle) && len(store.Gangs) == 0 && len(c.liveLanes) > 0 {
+	if store := c.facts.Consul; store.Err == nil && (store.Leader == "" || store.LeaderIdle) && len(store.Gangs) == 0 && len(c.liveLanes) > 0 {
 		c.facts.Conditions = append(c.facts.Conditions, strays.MissingRecords(c.liveLanes))
 	}
 }

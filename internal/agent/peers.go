@@ -45,13 +45,13 @@ func (c *checkup) checkAgents(ctx context.Context) {
 		entry, listed := registered[name]
 		_, hasStatus := configs[name]
 		a := &facts.Agents[i]
-		*a = doctor.Agent{Name: name, Silent: listed && !entry.Alive, Expected: entry.Alive && hasStatus && (c.loop == nil || name != c.cfg.Name)}
+		*a = doctor.Agent{Name: name, CheckFailing: listed && !entry.Alive, ShouldRespond: entry.Alive && hasStatus && (c.loop == nil || name != c.cfg.Name)}
 		queries.Go(func() { a.Health = awaitHealth(ctx, c.cfg.TLS, addresses[name], entry.Alive) })
 	}
 	queries.Wait()
 	maps.DeleteFunc(configs, func(name string, _ doctor.ConfigStatus) bool { return !registered[name].Alive })
 	facts.Configs = configs
-	facts.Idle = slices.ContainsFunc(facts.Agents, func(a doctor.Agent) bool { return a.Name == facts.Leader && a.Err == nil && !a.Leading })
+	facts.LeaderIdle = slices.ContainsFunc(facts.Agents, func(a doctor.Agent) bool { return a.Name == facts.Leader && a.Err == nil && !a.Leading })
 }
 
 // awaitHealth polls an agent's health for up to agentsTimeout, so that a startup or a failover is not mistaken for a fault.
@@ -62,7 +62,7 @@ func awaitHealth(ctx context.Context, tlsConfig config.TLS, address string, aliv
 	if health.Err != nil && !alive {
 		return health // Consul considers the agent dead too
 	}
-	for (health.Err != nil || health.Unready != "" || health.Failing != doctor.Failing{}) && retry.Sleep(ctx, agentsPoll) == nil {
+	for (health.Err != nil || health.UnreadyReason != "" || health.Failing != doctor.Failing{}) && retry.Sleep(ctx, agentsPoll) == nil {
 		if again := fetchHealth(ctx, tlsConfig, address); ctx.Err() == nil {
 			health = again
 		}
@@ -108,7 +108,7 @@ func fetchHealth(ctx context.Context, tlsConfig config.TLS, address string) doct
 	if err != nil {
 		return doctor.Health{Err: err}
 	}
-	return doctor.Health{ClockAhead: time.Until(at), Leading: body.Leading, Unready: body.Error.Message, Failing: doctor.Failing(body.Failing)}
+	return doctor.Health{ClockAhead: time.Until(at), Leading: body.Leading, UnreadyReason: body.Error.Message, Failing: doctor.Failing(body.Failing)}
 }
 
 func (a *agent) failingTasks() client.FailingTasks {

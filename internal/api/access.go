@@ -64,9 +64,9 @@ func (s *Server) authorize(r *http.Request, access rest.Access, info *rest.Reque
 		return checkOrigin(r, info.AllowedOrigin)
 	case access == rest.Public:
 		return nil
-	case access == rest.Linked && videoapi.IsLink(r):
+	case access == rest.TenantsOrSignedURL && videoapi.IsSignedURL(r):
 		info.Caller.Role = auth.Operator
-		info.ByLink = true
+		info.BySignedURL = true
 		return nil
 	}
 	info.Caller = local
@@ -156,7 +156,7 @@ func (s *Server) writeAudit(w http.ResponseWriter, r *http.Request, info *rest.R
 		Time: time.Now().UTC(), Request: r.Header.Get(requestIDHeader),
 		Token: info.Caller.ID, Name: info.Caller.Name, Role: string(info.Caller.Role), Tenant: info.Caller.Tenant, Node: info.Caller.Node,
 		Address: r.RemoteAddr, For: auth.Redact(r.Header.Get("X-Forwarded-For")),
-		Method: r.Method, Path: auth.Redact(r.URL.Path), Touched: info.Touched, Status: status, Exec: info.Exec,
+		Method: r.Method, Path: auth.Redact(r.URL.Path), Touched: info.ChangedIDs, Status: status, Exec: info.Exec,
 	})
 }
 

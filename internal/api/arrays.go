@@ -21,7 +21,7 @@ type Arrays interface {
 
 func (s *Server) arrayRoutes() []rest.Route {
 	return []rest.Route{
-		{Method: "GET", Path: "/v1/arrays/{id}", Serve: s.getArray, Access: rest.Readers, ID: "getArray",
+		{Method: "GET", Path: "/v1/arrays/{id}", Serve: s.getArray, Access: rest.ViewersAndTenants, ID: "getArray",
 			Summary:   "Get a gang array with its elements",
 			Responses: rest.Responses{200: client.Array{}}, Errors: []int{400, 404}},
 		{Method: "PATCH", Path: "/v1/arrays/{id}", Serve: s.updateArray, Access: rest.Tenants, ID: "updateArray",

@@ -38,7 +38,7 @@ func (s *Server) cancelMany(w http.ResponseWriter, r *http.Request) error {
 	err := group.Wait()
 	for _, result := range results {
 		if result.State != "" {
-			rest.InfoOf(r).Touched = append(rest.InfoOf(r).Touched, result.ID)
+			rest.InfoOf(r).ChangedIDs = append(rest.InfoOf(r).ChangedIDs, result.ID)
 		}
 	}
 	if err != nil {

@@ -82,16 +82,16 @@ func (s *Server) consoleRoutes() []rest.Route {
 		}
 	}
 	return []rest.Route{
-		{Method: "GET", Path: "/v1/console/identity", Serve: getConsoleIdentity, Access: rest.ReadersOfAnyScope, Mode: rest.Local, ID: "getConsoleIdentity",
+		{Method: "GET", Path: "/v1/console/identity", Serve: getConsoleIdentity, Access: rest.ViewersAndTenantsOfAnyScope, Mode: rest.Local, ID: "getConsoleIdentity",
 			Summary:   "Get the caller's token, whose ID is empty without authentication (unstable)",
 			Responses: rest.Responses{200: client.Token{}}},
-		{Method: "GET", Path: "/v1/console/summary", Serve: cached(s.getConsoleSummary), Access: rest.Readers, ID: "getConsoleSummary",
+		{Method: "GET", Path: "/v1/console/summary", Serve: cached(s.getConsoleSummary), Access: rest.ViewersAndTenants, ID: "getConsoleSummary",
 			Summary:   "Get cached totals for the console (unstable)",
 			Responses: rest.Responses{200: ConsoleSummary{}}},
-		{Method: "GET", Path: "/v1/console/map", Serve: cached(getConsoleMap), Access: rest.Readers, ID: "getConsoleMap",
+		{Method: "GET", Path: "/v1/console/map", Serve: cached(getConsoleMap), Access: rest.ViewersAndTenants, ID: "getConsoleMap",
 			Summary:   "Get the cached GPU map for the console (unstable)",
 			Responses: rest.Responses{200: console.GPUMap{}}},
-		{Method: "GET", Path: "/v1/console/gangs", Serve: cached(listConsoleGangs), Access: rest.Readers, ID: "listConsoleGangs",
+		{Method: "GET", Path: "/v1/console/gangs", Serve: cached(listConsoleGangs), Access: rest.ViewersAndTenants, ID: "listConsoleGangs",
 			Summary:   "List cached gangs for the console (unstable)",
 			Responses: rest.Responses{200: ConsoleGangs{}}, Params: "phase tenant tier code search page", Errors: []int{400}},
 		{Method: "GET", Path: "/v1/console/nodes/{name}", Serve: cached(getConsoleNode), Access: rest.Viewers, ID: "getConsoleNode",

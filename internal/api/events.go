@@ -33,7 +33,7 @@ func (s *Server) streamGangEvents(w http.ResponseWriter, r *http.Request) error 
 	if err := out.Open(); err != nil {
 		return nil // the client has disconnected
 	}
-	ping := time.NewTicker(s.eventStreams.Ping)
+	ping := time.NewTicker(s.eventStreams.PingInterval)
 	defer ping.Stop()
 	for {
 		select {

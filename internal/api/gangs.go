@@ -70,7 +70,7 @@ func (s *Server) submitSpecs(w http.ResponseWriter, r *http.Request, specs []gan
 		if g.Array != nil {
 			id = g.Array.ID
 		}
-		rest.InfoOf(r).Touched = slices.Compact(append(rest.InfoOf(r).Touched, string(id)))
+		rest.InfoOf(r).ChangedIDs = slices.Compact(append(rest.InfoOf(r).ChangedIDs, string(id)))
 		if isReplay(g, specs[0].Submission) {
 			w.Header().Set("Idempotent-Replayed", "true")
 		}

@@ -41,16 +41,16 @@ func (s *Server) reportRoutes() []rest.Route {
 		return limitConcurrency(limit, serve)
 	}
 	return []rest.Route{
-		{Method: "GET", Path: "/v1/usage/gpu", Serve: limited(maxUsageReports, s.getGPUUsage), Access: rest.Readers, ID: "getGPUUsage",
+		{Method: "GET", Path: "/v1/usage/gpu", Serve: limited(maxUsageReports, s.getGPUUsage), Access: rest.ViewersAndTenants, ID: "getGPUUsage",
 			Summary:   "Report charged GPU time and cost",
 			Responses: rest.Responses{200: client.GPUUsage{}}, Params: usageParameters, Errors: []int{400, 422}},
-		{Method: "GET", Path: "/v1/usage/storage", Serve: limitConcurrency(maxUsageReports, s.getStorageUsage), Access: rest.Readers, ID: "getStorageUsage",
+		{Method: "GET", Path: "/v1/usage/storage", Serve: limitConcurrency(maxUsageReports, s.getStorageUsage), Access: rest.ViewersAndTenants, ID: "getStorageUsage",
 			Summary:   "Report the bytes that finished gangs keep in the blob store",
 			Responses: rest.Responses{200: client.StorageUsage{}}, Params: "tenant", Errors: []int{400}},
 		{Method: "POST", Path: "/v1/gangs/plan", Serve: limited(maxPlans, s.planGangs), Access: rest.Tenants, ID: "planGangs",
 			Summary: "Predict where and when gangs would start, without submitting them",
 			Request: client.GangRequest{}, Responses: rest.Responses{200: client.Plan{}}, Errors: []int{400, 413, 415, 422}},
-		{Method: "GET", Path: "/v1/usage/trace", Serve: limited(maxTraces, s.exportTrace), Access: rest.Readers, Mode: rest.Stream, ID: "getTrace",
+		{Method: "GET", Path: "/v1/usage/trace", Serve: limited(maxTraces, s.exportTrace), Access: rest.ViewersAndTenants, Mode: rest.Stream, ID: "getTrace",
 			Summary:   "Stream finished gangs as JSON lines with id, accepted, gpus, run_ms, estimate_ms, tenant, tier and model",
 			Responses: rest.Responses{200: rest.File{jsonLines}}, Params: traceParameters, Errors: []int{400}},
 	}

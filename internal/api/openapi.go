@@ -208,7 +208,7 @@ func describeRoute(rt rest.Route, types *schemas) object {
 		rt.Errors = append([]int{401, 403, 429}, rt.Errors...)
 		responses["5XX"] = reference("responses", "5XX")
 	}
-	if rt.Access == rest.Linked {
+	if rt.Access == rest.TenantsOrSignedURL {
 		security = append(security, object{"link": []string{}})
 	}
 	for _, status := range rt.Errors {

@@ -11,7 +11,7 @@ import (
 // documentFor returns the OpenAPI document. It includes the current video models only if the caller may list them.
 func (s *Server) documentFor(r *http.Request) ([]byte, error) {
 	base, err := s.document()
-	if err != nil || s.videos == nil || s.authorize(r, rest.VideoReaders, new(rest.RequestInfo)) != nil {
+	if err != nil || s.videos == nil || s.authorize(r, rest.VideoViewersAndTenants, new(rest.RequestInfo)) != nil {
 		return base, err
 	}
 	var doc map[string]json.RawMessage

@@ -138,7 +138,7 @@ func rolesOf(a rest.Access) string {
 			roles = append(roles, string(role))
 		}
 	}
-	if a == rest.Linked {
+	if a == rest.TenantsOrSignedURL {
 		roles = append(roles, "or a signed URL")
 	}
 	return strings.Join(roles, ", ")

@@ -44,7 +44,7 @@ type registryAPI struct{ models ModelRegistry }
 func (s *Server) registryRoutes() []rest.Route {
 	a := s.modelRegistry
 	return []rest.Route{
-		{Method: "GET", Path: "/v1/registry/models", Serve: a.list, Access: rest.Readers, ID: "listRegistry",
+		{Method: "GET", Path: "/v1/registry/models", Serve: a.list, Access: rest.ViewersAndTenants, ID: "listRegistry",
 			Summary:   "List pushed models and imported images",
 			Responses: rest.Responses{200: client.Registry{}}},
 		{Method: "GET", Path: "/v1/registry/models/{name}", Serve: a.getStatus, Access: rest.Viewers, ID: "getRegistryModel",
@@ -135,7 +135,7 @@ func (a registryAPI) publish(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	rest.InfoOf(r).Touched = append(rest.InfoOf(r).Touched, v.Digest)
+	rest.InfoOf(r).ChangedIDs = append(rest.InfoOf(r).ChangedIDs, v.Digest)
 	rest.WriteJSON(w, http.StatusCreated, modelVersionView(v))
 	return nil
 }

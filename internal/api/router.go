@@ -71,7 +71,7 @@ func (s *Server) serveStream(rt rest.Route) http.HandlerFunc {
 		if caller := rest.InfoOf(r).Caller; s.gate != nil {
 			counter := s.streams
 			key := "token " + caller.ID
-			if videoapi.IsLink(r) {
+			if videoapi.IsSignedURL(r) {
 				counter = s.signedDownloads
 				key = "signed URLs of " + r.PathValue("id")
 			}

@@ -51,7 +51,7 @@ func (s *Server) deleteGangs(w http.ResponseWriter, r *http.Request) error {
 	err := group.Wait()
 	for _, result := range results {
 		if result.Deleted {
-			info.Touched = append(info.Touched, result.ID)
+			info.ChangedIDs = append(info.ChangedIDs, result.ID)
 		}
 	}
 	if err != nil {

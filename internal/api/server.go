@@ -240,7 +240,7 @@ func New(o Options) (*Server, error) {
 		failingTasks: o.Failing,
 		metrics:      m,
 
-		eventStreams: &rest.Streams{Ping: pingInterval, Closing: make(chan struct{}), Count: m.streams},
+		eventStreams: &rest.Streams{PingInterval: pingInterval, Closing: make(chan struct{}), Count: m.streams},
 
 		headerTimeout: headerTimeout,
 		bodyTimeout:   bodyTimeout,

@@ -305,7 +305,7 @@ func TestCluster_FiltersByNode(t *testing.T) {
 func TestEvents_StreamStatusProgressAndDone(t *testing.T) {
 	changes := make(chan ganginfo.Status)
 	s := &fakeScheduler{watch: changes}
-	url := serve(t, s, nil, func(s *Server) { s.eventStreams.Ping = time.Millisecond }).URL
+	url := serve(t, s, nil, func(s *Server) { s.eventStreams.PingInterval = time.Millisecond }).URL
 	r, err := http.NewRequestWithContext(t.Context(), "GET", url+"/v1/gangs/"+string(sea)+"/events", nil)
 	if err != nil {
 		t.Fatal(err)

@@ -41,7 +41,7 @@ func (s *Server) createToken(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	rest.InfoOf(r).Touched = []string{created.ID}
+	rest.InfoOf(r).ChangedIDs = []string{created.ID}
 	w.Header().Set("Cache-Control", "no-store")
 	rest.WriteJSON(w, http.StatusCreated, client.CreatedToken{Token: tokenView(created), Secret: secret})
 	return nil

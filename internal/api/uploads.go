@@ -53,7 +53,7 @@ func (s *Server) createUpload(w http.ResponseWriter, r *http.Request) error {
 		return storeProblem("store upload", err)
 	}
 	out := client.Upload{ID: "sha256:" + a.SHA256, Bytes: a.Bytes}
-	rest.InfoOf(r).Touched = append(rest.InfoOf(r).Touched, out.ID)
+	rest.InfoOf(r).ChangedIDs = append(rest.InfoOf(r).ChangedIDs, out.ID)
 	rest.WriteJSON(w, http.StatusCreated, out)
 	return nil
 }

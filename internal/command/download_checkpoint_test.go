@@ -82,7 +82,7 @@ func (g *savingGang) putFile(name, text string, seen int64) checkpoint.File {
 
 func (g *savingGang) nextManifest() checkpoint.Manifest {
 	m := checkpoint.Manifest{Gang: g.ID, Saved: gang.Saved{Attempt: 1, Step: 1, At: commandtest.MillisAfter(0)}}
-	if s := g.Newest(); s != nil {
+	if s := g.NewestCheckpoint(); s != nil {
 		m.Step += s.Step
 	}
 	return m
@@ -282,7 +282,7 @@ func TestDownloadCheckpoint_SucceedsOnceTheGangStopsSaving(t *testing.T) {
 	g.mu.Lock()
 	g.onContent = nil
 	g.State = gang.Cancelled
-	step := g.Newest().Step
+	step := g.NewestCheckpoint().Step
 	g.mu.Unlock()
 	g.wantFiles(map[string]string{"model": fmt.Sprint("model ", step), "optimizer": fmt.Sprint("optimizer ", step)})
 }
@@ -290,7 +290,7 @@ func TestDownloadCheckpoint_SucceedsOnceTheGangStopsSaving(t *testing.T) {
 func TestDownloadCheckpoint_DoesNotWarnAboutAnAssumedSave(t *testing.T) {
 	g := newSavingGang(t)
 	g.saveStep()
-	g.Newest().Evidence = gang.Assumed
+	g.NewestCheckpoint().Evidence = gang.Assumed
 	if code, errOut := g.download(); code != exit.OK || strings.Contains(errOut, "Warning") {
 		t.Errorf("exit code %d: %s", code, errOut)
 	}

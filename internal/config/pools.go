@@ -89,7 +89,7 @@ func (r *poolsReader) attributes(p *capacity.Pool, childrenPerDomain *map[string
 		{name: "gpu_memory", set: size(&p.GPUMemoryMiB), def: "the size in `gpu`, such as `80GB`",
 			doc: "The memory of one GPU, required if the model's name has no size. GB are decimal, so set `80GiB` for an H100 pool whose " +
 				"gangs request that much."},
-		nodeCPU(&p.Room), nodeMemory(&p.Room),
+		nodeCPU(&p.Allocatable), nodeMemory(&p.Allocatable),
 		{name: "fanout", set: decode.Into(childrenPerDomain, fanout), def: "one domain",
 			doc: "The expected topology: `{ leaf = 16, spine = 8 }` means 16 nodes per leaf and 8 leaves per spine. Pools share no " +
 				"domain below the datacenter."},
@@ -182,12 +182,12 @@ func (r *poolsReader) autoscaling(b *hcl.Block) {
 	}
 }
 
-func nodeCPU(into *cluster.Room) attribute {
+func nodeCPU(into *cluster.Resources) attribute {
 	return attribute{name: "cpu", set: intBetween(&into.CPUMHz, 1, 100*maxCount), def: "unlimited",
 		doc: "The allocatable CPU of each node, in MHz."}
 }
 
-func nodeMemory(into *cluster.Room) attribute {
+func nodeMemory(into *cluster.Resources) attribute {
 	return attribute{name: "memory", set: decode.Into(&into.MemoryMiB, decode.MiB(maxHostMemoryMiB)), def: "unlimited",
 		doc: "The allocatable memory of each node."}
 }

@@ -41,7 +41,7 @@ func TestPools_ReadsAllSettings(t *testing.T) {
 	want.MaxSpotShare = 0.5
 	want.ScaleDownAfter = time.Minute
 	want.Pools = []capacity.Pool{{
-		Name: "a", NodeClass: "a", GPUs: 8, GPU: "H100-80GB", GPUMemoryMiB: 76293, Room: cluster.Room{MemoryMiB: 2 << 20},
+		Name: "a", NodeClass: "a", GPUs: 8, GPU: "H100-80GB", GPUMemoryMiB: 76293, Allocatable: cluster.Resources{MemoryMiB: 2 << 20},
 		DomainSize: map[string]int{"leaf": 2, "spine": 6}, Min: 3, Max: 4, Price: 0.1, Spot: true, Boot: 10 * time.Minute,
 	}}
 	if !reflect.DeepEqual(a.Capacity, want) {

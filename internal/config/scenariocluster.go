@@ -47,7 +47,7 @@ type nodeBlock struct {
 	gpus      int
 	model     string
 	memoryMiB int
-	capacity  cluster.Room
+	capacity  cluster.Resources
 	islands   [][]int
 	numaNodes int
 	at        map[string]string // maps each level to the node's domain

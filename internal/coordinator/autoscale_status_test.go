@@ -111,9 +111,9 @@ func TestPlan_OnAnEmptyPoolWaitsForMoreNodes(t *testing.T) {
 }
 
 func TestPools_TotalCostIsTheSumOfAllPools(t *testing.T) {
-	w := withPools(t, onDemandPool(), spotPool())
-	w.deliver("demand", 2)
-	w.deliver("spot", 1)
+	w := poolWorld(t, onDemandPool(), spotPool())
+	w.addNodes("demand", 2)
+	w.addNodes("spot", 1)
 	w.tickFor(2 * planInterval)
 	pools, err := w.core.View().Pools()
 	w.must(err)

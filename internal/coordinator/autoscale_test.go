@@ -101,7 +101,7 @@ func TestPools_AdmitWhatFitsTheirMaximum(t *testing.T) {
 	demand := onDemandPool()
 	spot := spotPool()
 	demand.DomainSize = map[string]int{"leaf": 2}
-	demand.Room.MemoryMiB = 1000
+	demand.Allocatable.MemoryMiB = 1000
 	spot.GPU = "A100-80GB"
 	w := poolWorld(t, demand, spot)
 	for name, c := range map[string]struct {
@@ -592,7 +592,9 @@ func TestPoolReclaim_AGangThatCrashesItsNodesEnds(t *testing.T) {
 		for i := 0; i < 2*gang.MaxAttempts && !g.State().Terminal(); i++ {
 			w.addNodes("spot", 1)
 			w.await(g.ID(), gang.Running)
-			w.until(2, "a checkpoint", func() bool { return !saves || g.Newest() != nil && g.Newest().Attempt == g.Attempt() })
+			w.until(2, "a checkpoint", func() bool {
+				return !saves || g.NewestCheckpoint() != nil && g.NewestCheckpoint().Attempt == g.Attempt()
+			})
 			w.powerOff(w.nodes[i])
 			w.markDown(i)
 			w.until(2, "the attempt's end", func() bool { return g.State() == gang.Queued || g.State().Terminal() })

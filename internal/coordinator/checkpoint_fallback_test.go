@@ -81,7 +81,7 @@ func TestRestore_RejectedOnce(t *testing.T) {
 	for rank := range 2 { // reports from one attempt count only once
 		w.send(msg.KeeperError{Keeper: lanes[1].Keeper(), Run: run, Rank: 8 + rank, Class: msg.ClassBadCheckpoint})
 	}
-	if g.Failures() != 0 || !slices.Equal(g.Avoid(), []string{lanes[1].Node()}) {
+	if g.Failures() != 0 || !slices.Equal(g.AvoidedNodes(), []string{lanes[1].Node()}) {
 		t.Errorf("record = %+v", g.Record())
 	}
 	w.awaitRotation(g)

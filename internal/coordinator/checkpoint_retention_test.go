@@ -40,7 +40,7 @@ func TestCheckpoint_OutlivesItsGangHoweverThatEnds(t *testing.T) {
 		w.jump(1000 * 24 * time.Hour)
 
 		accepted, err := w.core.admission.accept(msg.SubmitRequest{Specs: []gang.Spec{resumeSpec(g.ID())}, ResumeSources: w.archived})
-		if err != nil || accepted[0].Newest().FromGang != g.ID() || len(w.saved[g.ID()]) == 0 {
+		if err != nil || accepted[0].NewestCheckpoint().FromGang != g.ID() || len(w.saved[g.ID()]) == 0 {
 			t.Errorf("%s: the store has %v, and a resume gets %v", state, w.saved[g.ID()], err)
 		}
 	}
@@ -86,7 +86,7 @@ func TestRetain_ZeroDeletesCheckpointsAtOnce(t *testing.T) {
 	g := w.core.gangs.Get(w.submit(spec))
 	w.until(2, "a checkpoint", func() bool { return len(g.Saved()) > 0 })
 	w.send(msg.CancelRequest{ID: g.ID(), Reply: 900})
-	w.until(2, "deletion", func() bool { return !g.Saves() })
+	w.until(2, "deletion", func() bool { return !g.HasCheckpointData() })
 	if len(w.saved) > 0 || !w.refusesResume(resumeSpec(g.ID())) {
 		t.Errorf("the store has %v", w.saved)
 	}

@@ -210,7 +210,7 @@ func (c *Core) dispatch(in msg.Input) {
 		c.templates.Seen(in)
 	case msg.TemplateProbed:
 		if c.templates.Probed(in) {
-			c.queue.FollowTemplate(in.Name)
+			c.queue.ApplyTemplateHold(in.Name)
 		}
 	case msg.Published:
 		c.published(in)

@@ -117,7 +117,7 @@ func (c *Core) applyGangDeadlines(g *gangs.Gang) {
 	c.gangs.RecordRunning(g)
 	switch {
 	case c.applyStoreDeadline(g):
-	case g.Paced():
+	case g.AwaitsDispatch():
 		c.gangs.AwaitMembers(g, c.cfg.readyTimeout(g)+maxTimerInterval) // once its lanes are dispatched, the gang's next check may be up to maxTimerInterval away
 	case g.State() == gang.Launching && c.liveness.SuspectMember(g) != nil:
 		c.gangs.AwaitMembers(g, c.cfg.readyTimeout(g))
@@ -128,7 +128,7 @@ func (c *Core) applyGangDeadlines(g *gangs.Gang) {
 	case g.State() == gang.Running:
 		c.checkpoints.AdvanceRequestedStop(g)
 		if g.State() == gang.Running {
-			c.checkpoints.Deadlines(g)
+			c.checkpoints.EnforceDeadlines(g)
 		}
 		if g.State() == gang.Running {
 			c.watchdog.checkHang(g)
@@ -142,7 +142,7 @@ func (c *Core) applyGangDeadlines(g *gangs.Gang) {
 // applyStoreDeadline fails a gang that has waited too long for the blob store. It reports whether the gang's other
 // deadlines are suspended.
 func (c *Core) applyStoreDeadline(g *gangs.Gang) bool {
-	if why, _ := c.checkpoints.Awaited(g); why != "" {
+	if why, _ := c.checkpoints.ResumeWaitReason(g); why != "" {
 		if c.step.Now().Sub(time.UnixMilli(g.Times().Decided)) >= downloadOutageTimeout {
 			c.stopper.Fail(g, failure.BlobUnavailable, fmt.Sprintf("gave up after %s: %s", downloadOutageTimeout, why), nil)
 		}

@@ -154,7 +154,7 @@ func (st *stopper) failLost(l *lanes.Lane, why string) {
 // report a lost peer, so its other ranks just exit with an error, often before the loss is known.
 func (st *stopper) blameLoss(l *lanes.Lane, why string) {
 	g := st.gangs.OfRun(l.Run())
-	if g == nil || !g.Plain() || !g.ProgramFailed() || !g.Unfinished(l) || l.State() == gang.LaneClosed {
+	if g == nil || !g.IsPlainProgram() || !g.ProgramFailed() || !g.Unfinished(l) || l.State() == gang.LaneClosed {
 		return
 	}
 	st.gangs.CorrectCause(g, l, failure.NodeLost, st.describeLoss(l, why)+"; "+g.Why())
@@ -237,6 +237,6 @@ func (st *stopper) evacuate(uuids []string, quarantine gang.Quarantine) {
 			st.gangs.DiscardResults(g, 1)
 		}
 		cause := gang.WithoutQuotes(quarantine.Why) // the reason may quote another tenant's runner
-		st.Fail(g, failure.WrongResult, fmt.Sprintf("GPU %v of member %d on %s was quarantined: %s", l.Indexes([]string{uuid}), l.Member(), st.nodes.Name(l.Node()), cause), l)
+		st.Fail(g, failure.WrongResult, fmt.Sprintf("GPU %v of member %d on %s was quarantined: %s", l.GPUIndexes([]string{uuid}), l.Member(), st.nodes.Name(l.Node()), cause), l)
 	}
 }

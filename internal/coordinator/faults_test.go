@@ -50,8 +50,8 @@ func TestOtherJobs_ResourcesAreUnavailableToGangs(t *testing.T) {
 	w := readyWorld(t, 61, 1, 1)
 	uuid := w.nodes[0].uuids[3]
 	v := w.nodeView(0, 1)
-	v.Capacity = cluster.Room{CPUMHz: 8000, MemoryMiB: 96 << 10}
-	v.Foreign = cluster.Room{CPUMHz: 500, MemoryMiB: 84 << 10}
+	v.Capacity = cluster.Resources{CPUMHz: 8000, MemoryMiB: 96 << 10}
+	v.Foreign = cluster.Resources{CPUMHz: 500, MemoryMiB: 84 << 10}
 	v.HeldBy = map[string]string{uuid: "notebook"}
 	w.send(msg.NodeChanged{Node: v})
 	n := w.core.View().Nodes()[0]
@@ -75,7 +75,7 @@ func TestOtherJobs_ResourcesAreUnavailableToGangs(t *testing.T) {
 	if want := "12 GiB"; !waits || code != client.WaitCapacity || !strings.Contains(reason, want) {
 		t.Errorf("the gang waits = %t with code %s and reason %q, want a wait for capacity that mentions %q", waits, code, reason, want)
 	}
-	v.Foreign = cluster.Room{}
+	v.Foreign = cluster.Resources{}
 	v.HeldBy = nil
 	w.send(msg.NodeChanged{Node: v})
 	w.until(1, "the gang's end", func() bool { return w.state(id) == gang.Succeeded })

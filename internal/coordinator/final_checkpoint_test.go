@@ -17,7 +17,7 @@ func (w *world) runToFinalCheckpoint(spec gang.Spec) *gangs.Gang {
 	w.restart(2)
 	w.until(2, "success, and the deletion of other checkpoints", func() bool {
 		g := w.core.gangs.Get(id)
-		return g != nil && g.State() == gang.Succeeded && !g.Saves()
+		return g != nil && g.State() == gang.Succeeded && !g.HasCheckpointData()
 	})
 	return w.core.gangs.Get(id)
 }
@@ -51,7 +51,7 @@ func TestFinalCheckpoint_CanBeResumedFromTheArchiveUntilItExpires(t *testing.T) 
 	}
 	accepted, err := resume(g.Tenant())
 	w.must(err)
-	if s := accepted[0].Newest(); s == nil || !s.Final || s.FromGang != g.ID() {
+	if s := accepted[0].NewestCheckpoint(); s == nil || !s.Final || s.FromGang != g.ID() {
 		t.Errorf("the new gang starts from %+v", s)
 	}
 	if !w.core.View().Inherited(g.ID()) {

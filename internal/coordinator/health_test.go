@@ -62,7 +62,7 @@ func TestHealth_IsolatedNodeCostsNoRetry(t *testing.T) {
 	id, keepers := w.startGang(4, spec)
 	w.isolated = keepers[1].node.id
 	g := w.failAttempt(keepers[0], "crash")
-	if g.Failures() != 0 || len(g.Avoid()) != 0 || g.Attempts()[0].Failure != string(failure.NodeUnreachable) {
+	if g.Failures() != 0 || len(g.AvoidedNodes()) != 0 || g.Attempts()[0].Failure != string(failure.NodeUnreachable) {
 		t.Fatalf("the gang is %+v", g.Record())
 	}
 	w.until(4, "the gang succeeds", func() bool { return w.state(id) == gang.Succeeded })
@@ -167,11 +167,11 @@ func TestAvoidance_OnlyFreeNode(t *testing.T) {
 		t.Errorf("the other gang is in attempt %d, want 1", got)
 	}
 	w.now = w.now.Add(gang.AvoidFor)
-	if len(g.Avoid()) == 0 {
+	if len(g.AvoidedNodes()) == 0 {
 		t.Fatal("the gang stopped avoiding the node before ExpireAvoidance ran")
 	}
 	w.transition(w.core.queue.ExpireAvoidance)
-	if len(g.Avoid()) != 0 {
-		t.Errorf("the gang still avoids %v", g.Avoid())
+	if len(g.AvoidedNodes()) != 0 {
+		t.Errorf("the gang still avoids %v", g.AvoidedNodes())
 	}
 }

@@ -21,7 +21,7 @@ func (c *Core) observeKeeper(in msg.KeeperReport) {
 	if l == nil || l.Allocation() == "" || l.Keeper() != in.Sender() {
 		return
 	}
-	if r := msg.RunOf(in); c.gangs.Foreign(l, r) {
+	if r := msg.RunOf(in); c.gangs.IsForeignLane(l, r) {
 		c.step.Log("ignoring keeper report for a gang outside its lane; the node may be compromised", "lane", l.ID(), "node", c.nodes.Name(l.Node()), "gang", r.Gang)
 		return
 	}
@@ -192,7 +192,7 @@ func (c *Core) freeFinishedMember(g *gangs.Gang, l *lanes.Lane) {
 	if g.Spec().LoadTogether {
 		return // another gang that took only this lane would unload the model from all the lanes
 	}
-	if g.Plain() || l.Resets() {
+	if g.IsPlainProgram() || l.Resets() {
 		return // the gang's other members may run for days, and must remain preemptible
 	}
 	if g.State() == gang.Running && c.lanes.Reusable(l) {
@@ -313,7 +313,7 @@ func (c *Core) rankExited(l *lanes.Lane, in msg.KeeperRankExit) {
 		return
 	}
 	why := fmt.Sprintf("rank %d on %s exited unexpectedly: %s", in.Rank, c.nodes.Name(l.Node()), in.Message)
-	if g := c.gangs.OfRun(in.Run); g != nil && g.Plain() {
+	if g := c.gangs.OfRun(in.Run); g != nil && g.IsPlainProgram() {
 		c.programFailed(l, in.Run, why, in.ExitCode)
 	} else if g := c.gangs.Active(in.Run); g != nil {
 		c.stopper.Fail(g, failure.RunnerFailed, why, l)

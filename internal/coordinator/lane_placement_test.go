@@ -79,7 +79,7 @@ func TestLanePlacementFailure_ExcludesNoNodeAndSpendsNoRetry(t *testing.T) {
 		g := w.core.gangs.Get(w.submit(simSpec(8, 8)))
 		w.send(input(g.Members()[0].Lane))
 		w.tickFor(blockedLaneTimeout + time.Second)
-		if state := w.core.View().Nodes()[0].State; state != client.NodeReady || g.Failures() != 0 || len(g.Avoid()) != 1 {
+		if state := w.core.View().Nodes()[0].State; state != client.NodeReady || g.Failures() != 0 || len(g.AvoidedNodes()) != 1 {
 			t.Errorf("%s: the node is %s, and the gang is %+v; want a ready node, no failures and one avoided node", name, state, g.Record())
 		}
 	}

@@ -19,7 +19,7 @@ func TestRunner_SavesAtMaxRun(t *testing.T) {
 	w.awaitStep(g.ID(), 30)
 	g.Spec().MaxRun = g.RanFor(w.core.step.Now())
 	w.until(2, "failure", func() bool { return g.State() == gang.Failed })
-	if s := g.Newest(); s == nil || s.Step < 30 {
+	if s := g.NewestCheckpoint(); s == nil || s.Step < 30 {
 		t.Errorf("retained %+v", s)
 	}
 }
@@ -64,7 +64,7 @@ func TestMaxRun_AllowsForAMeasuredSave(t *testing.T) {
 		w.saveAfter(20 * time.Second)
 		w.until(2, "max_run", func() bool { return w.order.Urgent })
 		w.saveAfter(takes)
-		if g := w.currentGang(); (g.Newest().Step == w.order.Step) != saved || mentions(g.CheckpointError(), "checkpoint.cost") == saved {
+		if g := w.currentGang(); (g.NewestCheckpoint().Step == w.order.Step) != saved || mentions(g.CheckpointError(), "checkpoint.cost") == saved {
 			t.Errorf("after a save of %v it has %v: %s", takes, g.Saved(), g.CheckpointError())
 		}
 	}

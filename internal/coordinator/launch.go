@@ -146,7 +146,7 @@ func (ln *launcher) admitToLoad(g *gangs.Gang, l *lanes.Lane) {
 // admitWaiting admits the keepers that connected before member 0's keeper.
 func (ln *launcher) admitWaiting(g *gangs.Gang) {
 	for _, l := range g.Lanes() {
-		if l.AwaitsFirst() {
+		if l.AwaitsMemberZero() {
 			ln.admitToLoad(g, l)
 		}
 	}
@@ -243,7 +243,7 @@ func (ln *launcher) startAccepted(l *lanes.Lane, in msg.KeeperAccepted) {
 		ln.startMembers(g)
 	}
 	if allReached(g, lanes.Accepted) && ln.gangs.Start(g) {
-		if g.Plain() && ln.gangs.ClaimFirstStep(g) {
+		if g.IsPlainProgram() && ln.gangs.ClaimFirstStep(g) {
 			ln.stats.Stepped(g) // a plain program reports no steps
 		}
 		ln.engine.Report(scheduler.Began{ID: g.ID(), Attempt: g.Attempt()}, "report gang start to scheduler")
@@ -278,10 +278,10 @@ func (ln *launcher) requeueIfPartlyRun(g *gangs.Gang) bool {
 // checkResumePoint reports whether the checkpoint to resume from is known, so that the members may start. It fails a
 // gang that has resume_from and no usable checkpoint left.
 func (ln *launcher) checkResumePoint(g *gangs.Gang) bool {
-	if why, _ := ln.checkpoints.Awaited(g); why != "" {
+	if why, _ := ln.checkpoints.ResumeWaitReason(g); why != "" {
 		return false
 	}
-	if g.ResumeFrom() != "" && g.Newest() == nil {
+	if g.ResumeFrom() != "" && g.NewestCheckpoint() == nil {
 		ln.stopper.Fail(g, failure.Fatal, cmp.Or(g.CheckpointError(), "no usable checkpoint is left, and "+checkpoints.NoFreshStart), nil)
 		return false
 	}

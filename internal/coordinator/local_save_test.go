@@ -58,7 +58,7 @@ func newLocalWorld(t *testing.T) *localWorld {
 	w.parts = make(map[simPart]error)
 	w.victim = w.currentGang()
 	w.saveAfter(time.Second)
-	w.firstCheckpoint = *w.victim.Newest()
+	w.firstCheckpoint = *w.victim.NewestCheckpoint()
 	w.onSave = func(k *simKeeper, a msg.SaveRun) {
 		w.members[k.firstRank/8] = k
 		w.order = a
@@ -236,7 +236,7 @@ func TestLocalSave_IsAwaitedIfItsNodesCannotRestoreIt(t *testing.T) {
 	w.preempt()
 	w.slowPrefetch = true
 	w.reportResumable()
-	w.failPrefetch(w.victim, *w.victim.Newest(), true)
+	w.failPrefetch(w.victim, *w.victim.NewestCheckpoint(), true)
 	w.slowPrefetch = false
 	w.runWithReports(time.Minute)
 	w.wantAttempt(w.id, gang.Queued, 2)

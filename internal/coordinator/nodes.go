@@ -132,7 +132,7 @@ func (c *Core) gpuFailed(gpu msg.GPUView) {
 	if l == nil {
 		return
 	}
-	c.lanes.GPUFailed(l, checkpoints.LastSave)
+	c.lanes.GPUFailed(l, checkpoints.GPUFailureGrace)
 	if g := c.gangs.Active(l.Run()); g != nil { // an idle lane closes at the next tick
 		c.checkpoints.GPUFailed(g, l, fmt.Sprintf("GPU %d of member %d on %s failed: %s", gpu.Index, l.Member(), c.nodes.Name(l.Node()), gpu.Reason))
 	}

@@ -82,7 +82,7 @@ func TestReadyTimeout_ExcludesTheWaitAfterAFailover(t *testing.T) {
 		w.now = w.now.Add(time.Second)
 		w.core.Step(w.now, msg.Tick{})
 	}
-	if g := w.core.gangs.Get(ids[4]); !g.Paced() || !g.ReadyBy().After(w.now) {
+	if g := w.core.gangs.Get(ids[4]); !g.AwaitsDispatch() || !g.ReadyBy().After(w.now) {
 		t.Errorf("the last gang is %s, and its barrier ends in %s: %s", g.State(), g.ReadyBy().Sub(w.now), g.Why())
 	}
 }

@@ -177,8 +177,8 @@ func TestPause_WaitsForALongUpload(t *testing.T) {
 		ordered := w.saving[g.Run()].step
 		w.elapse(40*time.Minute, msg.KeeperCheckpointProgress{Keeper: g.Lanes()[0].Keeper(), Run: g.Run()})
 		w.awaitPaused(id, true)
-		if g.Newest().Step != ordered {
-			t.Errorf("%+v: ordered step %d, saved %+v", options, ordered, g.Newest())
+		if g.NewestCheckpoint().Step != ordered {
+			t.Errorf("%+v: ordered step %d, saved %+v", options, ordered, g.NewestCheckpoint())
 		}
 	}
 }
@@ -271,8 +271,8 @@ func TestSaveAndCancel_PausedGang(t *testing.T) {
 	g := w.awaitPaused(id, true)
 	w.must(w.requestStop(id, savingCancel))
 	w.await(id, gang.Cancelled)
-	if g.Newest().Step <= 30 {
-		t.Errorf("the newest checkpoint is %+v, want one after step 30", g.Newest())
+	if g.NewestCheckpoint().Step <= 30 {
+		t.Errorf("the newest checkpoint is %+v, want one after step 30", g.NewestCheckpoint())
 	}
 }
 

@@ -111,7 +111,7 @@ func TestBudget_SuspendsAnOrganizationUntilItIsRaised(t *testing.T) {
 		w.wantRefusal(policy.OverBudget, withTenant("a", simSpec(1, 1)))
 		w.failOver()
 	}
-	if r := w.core.gangs.Get(saves).Record(); r.Newest() == nil || r.Failures > 0 || r.Attempt != 1 || w.core.gangs.Get(outsider).Attempt() != 1 {
+	if r := w.core.gangs.Get(saves).Record(); r.NewestCheckpoint() == nil || r.Failures > 0 || r.Attempt != 1 || w.core.gangs.Get(outsider).Attempt() != 1 {
 		t.Errorf("the stopped gang is %+v", r)
 	}
 	w.setPolicy(budget(1e9))

@@ -25,7 +25,7 @@ func (st *stopper) warnOfLoss(g *gangs.Gang, d scheduler.Stop, mode scheduler.Mo
 		return // gangd wrote this gang's specification, so no owner can apply the remedies
 	}
 	// A runner pauses during its last save, so a graceful stop loses nothing. A plain program's last save may be old.
-	if mode == scheduler.Graceful && !g.Plain() {
+	if mode == scheduler.Graceful && !g.IsPlainProgram() {
 		return
 	}
 	lost := g.UnsavedWork(st.step.Now())

@@ -85,7 +85,7 @@ func TestPreemption_CollectsAFinishedSaveWhoseCostExceedsTheGrace(t *testing.T) 
 	w.send(w.cancelRequest(first))
 	w.await(w.id, gang.Running)
 	w.runFor(38 * time.Second)
-	before := *g.Newest()
+	before := *g.NewestCheckpoint()
 	if cost := lastEvent[scheduler.Saved](w.world).Cost; g.Attempt() != 2 || before.Unrequested || cost < 20*time.Second {
 		t.Fatalf("attempt %d resumed from %+v, whose cost is %s", g.Attempt(), before, cost)
 	}

@@ -68,7 +68,7 @@ var inconsistencies = []struct {
 		w.jobs[job].started = true // but no keeper starts
 		w.post("nomad", msg.LaneJobChanged{Job: w.jobs[job].view(job)})
 		w.wantSuccessInAttempt(id, 2)
-		if avoid := w.core.gangs.Get(id).Avoid(); !slices.Contains(avoid, m.Node) {
+		if avoid := w.core.gangs.Get(id).AvoidedNodes(); !slices.Contains(avoid, m.Node) {
 			t.Errorf("the gang avoids %v, want %s", avoid, m.Node)
 		}
 	},

@@ -157,7 +157,7 @@ func (c *Core) adoptEvent(r msg.Run, lanes []*lanes.Lane) (scheduler.Adopt, bool
 	ev.Gang.Attempt = r.Attempt
 	if g.Attempt() == r.Attempt {
 		ev.Placement = slices.Clone(g.Members())
-		ev.Owed = g.Owed()
+		ev.Owed = g.Guaranteed()
 		ev.Ending = g.State() != gang.Launching && g.State() != gang.Running
 		ev.Began = time.UnixMilli(g.Times().Decided)
 		if g.State() == gang.Running {

@@ -18,7 +18,7 @@ func reuseWorld(t *testing.T) *world {
 	w.restart(1)
 	w.until(1, "the leader schedules", w.core.View().Deciding)
 	v := w.nodeView(0, 1)
-	v.Capacity = cluster.Room{CPUMHz: 8000, MemoryMiB: 1000}
+	v.Capacity = cluster.Resources{CPUMHz: 8000, MemoryMiB: 1000}
 	w.send(msg.NodeChanged{Node: v})
 	return w
 }

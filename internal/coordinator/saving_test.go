@@ -123,7 +123,7 @@ func TestCancel_KeepsCheckpointsOfAQueuedGang(t *testing.T) {
 	w.send(msg.CancelRequest{ID: low, Reply: 900})
 	w.await(low, gang.Cancelled)
 	w.tickFor(time.Second)
-	if len(w.saved[low]) == 0 || w.core.gangs.Get(low).Newest() == nil {
+	if len(w.saved[low]) == 0 || w.core.gangs.Get(low).NewestCheckpoint() == nil {
 		t.Error("the gang's checkpoints are gone")
 	}
 }

@@ -77,7 +77,7 @@ func TestCheckpointDeletion_IsRetried(t *testing.T) {
 	w.until(1, "a call that fails", func() bool { return w.state(id) == gang.Cancelled && w.counts["msg.SavedDropped"] > 0 })
 	w.storeDown = false
 	w.tickFor(2 * deleteBackoff)
-	w.until(1, "the gang's checkpoints are gone", func() bool { return len(w.saved) == 0 && !w.core.gangs.Get(id).Saves() })
+	w.until(1, "the gang's checkpoints are gone", func() bool { return len(w.saved) == 0 && !w.core.gangs.Get(id).HasCheckpointData() })
 }
 
 // A runner that cannot resume at another size keeps its progress. Its gang waits for the old size, and is not resized again.

@@ -89,7 +89,7 @@ func (st *stopper) keepsLanes(g *gangs.Gang, d scheduler.Stop) bool {
 	switch preemptor := st.gangs.Get(d.For); {
 	case d.Cause != scheduler.Preempted && d.Cause != scheduler.Resized && d.Cause != scheduler.Moved:
 		return false
-	case !g.Plain():
+	case !g.IsPlainProgram():
 		return true // the engine assumes that the gang's weights stay loaded
 	case preemptor != nil && preemptor.Spec().LaneKey() != g.Spec().LaneKey():
 		return false // the preemptor would wait for the lanes to reset, and then close them
@@ -145,7 +145,7 @@ func (st *stopper) vacate(g *gangs.Gang, l *lanes.Lane, why string) {
 	case l.Run() != g.Run(): // the gang has already left the lane
 	case l.Switching() && l.Order() == lanes.OrderNone:
 		st.laneVacated(l) // the lane is running nothing, and finishes its switch for the next gang
-	case g.Kills() || l.Stage() < lanes.Ready || l.WaitsForStore() && !l.Prefetching() || !st.lanes.Reusable(l):
+	case g.MustKillRanks() || l.Stage() < lanes.Ready || l.WaitsForStore() && !l.Prefetching() || !st.lanes.Reusable(l):
 		st.endLane(l, why)
 	case l.Stage() == lanes.Done || l.Order() == lanes.OrderNone:
 		st.laneVacated(l)

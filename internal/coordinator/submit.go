@@ -124,7 +124,7 @@ func (ad *admitter) checkGang(g *gangs.Gang, spec gang.Spec, in msg.SubmitReques
 	if err != nil {
 		return gang.NameRefused(spec.Name, err)
 	}
-	ad.gangs.Shape(g, perNode, spec.MemberNeed)
+	ad.gangs.SetMemberShape(g, perNode, spec.MemberNeed)
 	return gang.NameRefused(spec.Name, ad.checkResources(g.Spec()))
 }
 

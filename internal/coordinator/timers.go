@@ -65,9 +65,9 @@ func (c *Core) nextLaneCheck(l *lanes.Lane) time.Time {
 // nextGangCheck returns the earliest time at which applyGangDeadlines may have work to do. The zero time means the next tick.
 func (c *Core) nextGangCheck(g *gangs.Gang) time.Time {
 	limit := c.step.Now().Add(maxTimerInterval)
-	switch awaited, _ := c.checkpoints.Awaited(g); {
+	switch awaited, _ := c.checkpoints.ResumeWaitReason(g); {
 	case awaited != "", slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool { return !g.Unfinished(l) || c.isUnsettled(l) }):
-	case g.Paced():
+	case g.AwaitsDispatch():
 		return limit
 	case g.State() == gang.Running:
 		return step.Earliest(c.gangs.NextDeadline(g, limit), c.checkpoints.NextDeadline(g, limit))

@@ -167,7 +167,7 @@ func TestVacate_CancelDuringADownloadKeepsTheLane(t *testing.T) {
 	id, keepers := w.startGang(2, spec)
 	g := w.core.gangs.Get(id)
 	k := keepers[0]
-	w.until(2, "a checkpoint", func() bool { return g.Newest() != nil })
+	w.until(2, "a checkpoint", func() bool { return g.NewestCheckpoint() != nil })
 	w.send(msg.KeeperError{Keeper: k.id(), Run: k.run, Class: msg.ClassPeerLost})
 	w.until(2, "the download", func() bool { return g.Attempt() == 2 && g.Lanes()[0].Prefetching() })
 	w.send(w.cancelRequest(id))

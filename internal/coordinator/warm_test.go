@@ -113,7 +113,7 @@ func TestCheckpointTimes_AreLearned(t *testing.T) {
 	}
 	w.until(2, "a commit", func() bool { return w.saving[g.Run()].commit != nil })
 	w.tickFor(3 * time.Second)
-	w.until(2, "a checkpoint", func() bool { return g.Newest() != nil })
+	w.until(2, "a checkpoint", func() bool { return g.NewestCheckpoint() != nil })
 	if cost := learned().Cost; !isAbout(cost, 3*time.Second) {
 		t.Errorf("cost is %s", cost)
 	}

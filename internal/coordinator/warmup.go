@@ -42,7 +42,7 @@ func (w *warmupAdapter) ended(g *gangs.Gang) {
 }
 
 // isWarmupExample reports whether the planner may copy a gang's shape for its warm-up gangs.
-func isWarmupExample(g *gangs.Gang) bool { return g.State() == gang.Succeeded && !g.Plain() }
+func isWarmupExample(g *gangs.Gang) bool { return g.State() == gang.Succeeded && !g.IsPlainProgram() }
 
 func (w *warmupAdapter) submitted(in msg.WarmupsSubmitted) {
 	if in.Err == nil {

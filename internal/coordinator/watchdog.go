@@ -111,7 +111,7 @@ func (wd *watchdog) migrateSlow(g *gangs.Gang, f rankhealth.Finding) {
 	if gain <= cost || !wd.canMove(l) {
 		return
 	}
-	why := fmt.Sprintf("%s; GPU %v on %s", f.Why, l.Indexes(uuids), wd.nodes.Name(l.Node()))
+	why := fmt.Sprintf("%s; GPU %v on %s", f.Why, l.GPUIndexes(uuids), wd.nodes.Name(l.Node()))
 	for _, u := range uuids {
 		if throttleReasons := l.Clocks()[u]; len(throttleReasons) > 0 {
 			why += ", throttled by " + strings.Join(throttleReasons, " and ")
@@ -344,7 +344,7 @@ func (wd *watchdog) mayIdle(g *gangs.Gang) bool {
 	switch {
 	case g.State() != gang.Running, wd.pauseReason(g) == rankhealth.Held, wd.liveness.SuspectMember(g) != nil, g.OnlyUploadsLeft(), wd.checkpoints.Uploading(g):
 		return true
-	case g.Plain(): // a keeper that has not reconnected may be uploading
+	case g.IsPlainProgram(): // a keeper that has not reconnected may be uploading
 		return !g.AllKeepersKnown() || wd.step.Now().Sub(g.RunBegan()) < wd.idleAllowance(g, g.Spec().Timeouts.Start)
 	case g.FastestStep() == 0: // the allowance restarts after a failover
 		return wd.step.Now().Sub(step.Latest(g.RunBegan(), wd.restoredAt)) < wd.idleAllowance(g, cmp.Or(g.Spec().Timeouts.Start, loadAllowance))

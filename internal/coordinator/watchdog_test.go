@@ -198,8 +198,8 @@ func TestHang_BlamesTheLaggingRank(t *testing.T) {
 		t.Fatalf("before the hang timeout the gang is %s: %s", g.State(), g.Why())
 	}
 	w.tickFor(3 * time.Second)
-	if a := g.Attempts(); len(a) != 1 || !slices.Contains(g.Avoid(), node) || !mentions(a[0].Why, "rank 12") || g.Failures() != 1 {
-		t.Errorf("the gang is %s, avoids %v, failed %d times: %+v", g.State(), g.Avoid(), g.Failures(), a)
+	if a := g.Attempts(); len(a) != 1 || !slices.Contains(g.AvoidedNodes(), node) || !mentions(a[0].Why, "rank 12") || g.Failures() != 1 {
+		t.Errorf("the gang is %s, avoids %v, failed %d times: %+v", g.State(), g.AvoidedNodes(), g.Failures(), a)
 	}
 }
 
@@ -217,15 +217,15 @@ func TestHang_BlamesTheMemberThatDoesNotStop(t *testing.T) {
 	lanes := slices.Clone(g.Lanes())
 	w.core.watchdog.handleFinding(g, rankhealth.Finding{Kind: rankhealth.Hang, Step: 904, Why: "nothing is heard"})
 	w.send(msg.Tick{})
-	if g.State() != gang.Recovering || len(g.Avoid()) > 0 {
-		t.Fatalf("the gang is %s, and avoids %v", g.State(), g.Avoid())
+	if g.State() != gang.Recovering || len(g.AvoidedNodes()) > 0 {
+		t.Fatalf("the gang is %s, and avoids %v", g.State(), g.AvoidedNodes())
 	}
 	run := g.Run()
 	w.send(msg.KeeperEnded{Keeper: lanes[0].Keeper(), Run: run, Outcome: msg.OutcomeYielded})
 	w.send(msg.KeeperEnded{Keeper: lanes[1].Keeper(), Run: run, Outcome: msg.OutcomeCancelled})
 	w.send(msg.KeeperClosed{Keeper: lanes[1].Keeper(), Reason: "its ranks did not stop"})
-	if want := []string{lanes[1].Node()}; !slices.Equal(g.Avoid(), want) || !mentions(g.Attempts()[0].Why, "member 1") {
-		t.Errorf("the gang avoids %v, want %v: %+v", g.Avoid(), want, g.Attempts())
+	if want := []string{lanes[1].Node()}; !slices.Equal(g.AvoidedNodes(), want) || !mentions(g.Attempts()[0].Why, "member 1") {
+		t.Errorf("the gang avoids %v, want %v: %+v", g.AvoidedNodes(), want, g.Attempts())
 	}
 }
 

@@ -58,11 +58,11 @@ func runSaves(t *testing.T, gap time.Duration, saves []string) (*saveCase, map[s
 // newestFiles returns the number of the save that wrote each file in the newest checkpoint.
 func (c *saveCase) newestFiles(t *testing.T) map[string]int {
 	g := c.core.gangs.Get(c.id)
-	if g.Newest() == nil {
+	if g.NewestCheckpoint() == nil {
 		t.Fatalf("no checkpoint: %s", g.CheckpointError())
 	}
 	saved := make(map[string]int)
-	for _, f := range c.uploads[saveUpload{1, g.Newest().Step, 0}].Files {
+	for _, f := range c.uploads[saveUpload{1, g.NewestCheckpoint().Step, 0}].Files {
 		saved[f.Path] = int(f.Bytes)
 	}
 	return saved

@@ -50,7 +50,7 @@ func TestWholeSaves_RestoreWithoutAMarkerShowsItsEvidence(t *testing.T) {
 		})
 		torn := c.run() != nil
 		g := c.core.gangs.Get(c.id)
-		c.until(2, "the commit", func() bool { return g.Newest() != nil })
+		c.until(2, "the commit", func() bool { return g.NewestCheckpoint() != nil })
 		c.transition(func() { c.core.stopper.Preempt(g, scheduler.Stop{Cause: scheduler.Spot}, scheduler.Hard) })
 		c.until(2, "the next attempt", func() bool { return g.Attempt() == 2 && g.State() == gang.Running })
 		if evidence := g.Resumed().Evidence; torn != (lag > 0) || (evidence == gang.Assumed) != torn {

@@ -99,7 +99,7 @@ func (a *Attempt) Allocation(member int) string {
 
 // LongestLostRun returns the longest run time that a single preemption has discarded. It considers only the attempts that came
 // after the one that saved the newest checkpoint.
-func (r *Record) Lost() (longest time.Duration) {
+func (r *Record) LongestLostRun() (longest time.Duration) {
 	for _, a := range r.Attempts {
 		if a.preemptedWhileRunning() && !r.savedSince(a) {
 			longest = max(longest, time.Duration(a.Ended-a.Started)*time.Millisecond)
@@ -112,4 +112,6 @@ func (r *Record) Lost() (longest time.Duration) {
 func (a *Attempt) preemptedWhileRunning() bool { return a.For != "" && a.Started != 0 }
 
 // savedSince reports whether the newest checkpoint comes from attempt a or a later one.
-func (r *Record) savedSince(a Attempt) bool { return r.Newest() != nil && r.Newest().Attempt >= a.N }
+func (r *Record) savedSince(a Attempt) bool {
+	return r.NewestCheckpoint() != nil && r.NewestCheckpoint().Attempt >= a.N
+}

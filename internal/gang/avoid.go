@@ -45,7 +45,7 @@ type Avoidance struct {
 }
 
 // AddNodeFailure records a failed attempt on a node.
-func (r *Record) FailedOn(node string, s Suspicion, now time.Time) {
+func (r *Record) AddNodeFailure(node string, s Suspicion, now time.Time) {
 	a := r.avoidanceOf(node)
 	a.Failures++
 	if s != Involved {

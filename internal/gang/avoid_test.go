@@ -21,7 +21,7 @@ func TestFailedOn_Preferences(t *testing.T) {
 	} {
 		r := new(Record)
 		for _, s := range c.failures {
-			r.FailedOn("n", s, time.Unix(1000, 0))
+			r.AddNodeFailure("n", s, time.Unix(1000, 0))
 		}
 		if got := formatPreferences(r); got != c.want {
 			t.Errorf("%s: refused and disfavored are %s, want %s", name, got, c.want)
@@ -32,7 +32,7 @@ func TestFailedOn_Preferences(t *testing.T) {
 func TestNodePreferences_WorstFirst(t *testing.T) {
 	r := new(Record)
 	for _, node := range []string{"a", "b", "a", "c"} {
-		r.FailedOn(node, Involved, time.Unix(1000, 0))
+		r.AddNodeFailure(node, Involved, time.Unix(1000, 0))
 	}
 	if got := formatPreferences(r); got != "[] [a c b]" {
 		t.Errorf("refused and disfavored nodes = %s, want [] [a c b]", got)
@@ -43,7 +43,7 @@ func TestExpireAvoidance_EndsRefusalBeforePreference(t *testing.T) {
 	r := new(Record)
 	now := time.Unix(1000, 0)
 	for range 3 {
-		r.FailedOn("n", Blamed, now)
+		r.AddNodeFailure("n", Blamed, now)
 	}
 	for _, step := range []struct {
 		after            time.Duration

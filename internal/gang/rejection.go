@@ -36,7 +36,7 @@ func (r *Record) dropRejection(s Saved) {
 }
 
 // CheckpointsToKeep returns the checkpoints that the next commit must not delete.
-func (r *Record) Kept() []Saved {
+func (r *Record) CheckpointsToKeep() []Saved {
 	kept := slices.Clone(r.Saved[:min(len(r.Saved), MaxSaved-1)])
 	for _, o := range r.Rejected {
 		kept = append(kept, o.Saved)
@@ -51,15 +51,15 @@ func (r *Record) ReinstateRejected() {
 	if !r.State.Terminal() || r.Unlisted != 0 || len(r.Local) > 0 {
 		return
 	}
-	best := r.Newest()
+	best := r.NewestCheckpoint()
 	for _, o := range r.Rejected {
 		if o.FromGang == "" && (best == nil || compareMostWorkFirst(o.Saved, *best) < 0) {
 			best = &o.Saved
 		}
 	}
 	r.Rejected = nil
-	if best != r.Newest() {
-		r.Saved = append([]Saved{*best}, r.Kept()...)
+	if best != r.NewestCheckpoint() {
+		r.Saved = append([]Saved{*best}, r.CheckpointsToKeep()...)
 	}
 }
 

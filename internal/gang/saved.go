@@ -113,7 +113,7 @@ func (r *Record) DropCheckpointsFrom(attempt, step int) {
 }
 
 // NewestCheckpoint returns the checkpoint or local save from which the gang resumes, or nil if it starts over.
-func (r *Record) Newest() *Saved {
+func (r *Record) NewestCheckpoint() *Saved {
 	if len(r.Local) > 0 {
 		return &r.Local[0].Saved
 	}

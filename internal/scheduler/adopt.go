@@ -16,7 +16,7 @@ import (
 )
 
 func (ev Occupy) apply(e *Engine) error {
-	h, err := e.state.Runs.Vacant(ev.Seat, ev.Place, ev.Need)
+	h, err := e.state.Runs.VacantHolding(ev.Seat, ev.Place, ev.Need)
 	if err == nil {
 		e.state.Runs.Occupy(ev.Seat, nil, h, e.state.Now.Add(contract.DefaultEstimate))
 	}
@@ -31,7 +31,7 @@ func (ev Adopt) apply(e *Engine) error {
 	if err != nil {
 		return err
 	}
-	pending, err := admit.Check(e.state.Queue, g, e.state.TierFor(g), e.state.Ledger.Account(g.Spec.Tenant))
+	pending, err := admit.Check(e.state.Queue, g, e.state.EnsureTier(g), e.state.Ledger.Account(g.Spec.Tenant))
 	if err != nil {
 		return fmt.Errorf("adopt gang %s, attempt %d: %w", g.ID, g.Attempt, err)
 	}
@@ -53,7 +53,7 @@ func (ev Adopt) apply(e *Engine) error {
 		r.Unconfirmed = true
 		r.Cold = pending.Shape.LoadMatters
 	}
-	r.Estimate = contract.ByAge(r.Spec, r.Estimate, r.Progress(e.state.Now))
+	r.Estimate = contract.ExtendByAge(r.Spec, r.Estimate, r.Progress(e.state.Now))
 	r.End = r.NextEnd(e.state.Now)
 	if ev.Ending {
 		r.Stop = &Stop{ID: r.ID, Attempt: r.Attempt, Mode: Hard}
@@ -62,7 +62,7 @@ func (ev Adopt) apply(e *Engine) error {
 	for i, member := range ev.Held {
 		e.state.Runs.Occupy(Seat{ID: g.ID, Attempt: g.Attempt, Member: member}, r, holdings[i], r.End)
 	}
-	protect.Protect(r)
+	protect.SetProtection(r)
 	e.state.Runs.Add(r)
 	return nil
 }
@@ -81,7 +81,7 @@ func (ev Adopt) holdings(runs *state.RunTable) ([]preemption.Holding, error) {
 	out := make([]preemption.Holding, len(ev.Held))
 	taken := make(map[*cluster.Node]cluster.Mask)
 	for i, member := range ev.Held {
-		h, err := runs.Vacant(Seat{ID: g.ID, Attempt: g.Attempt, Member: member}, ev.Placement[member], g.Spec.MemberNeed)
+		h, err := runs.VacantHolding(Seat{ID: g.ID, Attempt: g.Attempt, Member: member}, ev.Placement[member], g.Spec.MemberNeed)
 		if err != nil {
 			return nil, err
 		}

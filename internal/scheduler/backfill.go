@@ -31,7 +31,7 @@ func (b *backfill) next() *state.Pending {
 	if b.actionsSeen != b.pass.Actions {
 		b.actionsSeen = b.pass.Actions
 		b.nextByClass = b.nextByClass[:0]
-		for _, c := range b.tier.Classes {
+		for _, c := range b.tier.ShapeClasses {
 			if pending := b.nextInClass(c, true); pending != nil {
 				b.nextByClass = append(b.nextByClass, pending)
 			}
@@ -53,16 +53,16 @@ func (b *backfill) next() *state.Pending {
 	return b.nextByClass[b.lastIndex]
 }
 
-func (b *backfill) sortKey(pending *state.Pending) order.Rank {
-	return b.pass.Order.RankAt(pending.Tenant, 0, pending.Seq)
+func (b *backfill) sortKey(pending *state.Pending) order.SortKey {
+	return b.pass.Order.TenantSortKey(pending.Tenant, 0, pending.Seq)
 }
 
 // nextInClass returns the first gang of a class that might start or preempt, or nil. If rewind is set, the search
 // starts over at the class's first gang.
-func (b *backfill) nextInClass(c *state.Class, rewind bool) (first *state.Pending) {
+func (b *backfill) nextInClass(c *state.ShapeClass, rewind bool) (first *state.Pending) {
 	p := b.pass
 	e := b.pass.Engine
-	limit := preempt.LongestStart(e, c)
+	limit := preempt.LongestBackfill(e, c)
 	accept := func(pending *state.Pending) bool { return preempt.MayBackfill(e, pending) && p.Order.Remains(pending) }
 	if p.AtFront(c.Tier, c.Shape) || !p.Searched[order.SearchKey{Class: c}] && preempt.ClassMayPreempt(e, c) {
 		limit = math.MaxInt64

@@ -18,7 +18,7 @@ func TestWaitCodes_OneTenantsGangsShareTheirCode(t *testing.T) {
 	}
 	for i := range 3 {
 		h.apply(Release{Seat{ID: gang.ID(fmt.Sprint("g", i)), Attempt: 1}})
-		if n := len(h.e.state.Queue.ByID["g99"].Subqueue.Class.Wait.Flagged); n > contract.ReservationsPerTier {
+		if n := len(h.e.state.Queue.ByID["g99"].Subqueue.Class.SharedReason.StaleGangs); n > contract.ReservationsPerTier {
 			t.Errorf("after the start of g%d, %d gangs have individual wait codes, want at most ReservationsPerTier", i+1, n)
 		}
 	}

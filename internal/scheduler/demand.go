@@ -59,7 +59,7 @@ func (e *Engine) Demand(now time.Time) Demand {
 	d := Demand{Cluster: e.state.Cluster, Require: e.state.Config.Require, Running: make([]GangDemand, 0, len(e.state.Runs.ByEnd))}
 	for _, r := range e.state.Runs.ByArrival() {
 		done := r.Progress(now)
-		estimate := contract.Outlasting(r.Estimate, done)
+		estimate := contract.ExtendPast(r.Estimate, done)
 		g := demandOf(r.ID, r.Spec, r.Tier, r.Shape)
 		g.GPUs = r.Size.GPUs()
 		g.Work = time.Duration(float64(estimate-done) * r.Size.Slower)
@@ -97,11 +97,11 @@ func demandOf(id gang.ID, spec *gang.Spec, t *state.Tier, s *shape.Shape) GangDe
 // the queue is longer, it divides the limit evenly among the organizations, and then among their tenants.
 func oldestPending(t *state.Tier, limit int) []*state.Pending {
 	tenants := make(map[*fairshare.Account]int)
-	for i := 0; t.Queued > limit && i < len(t.Lines); i++ {
-		tenants[t.Lines[i].Tenant.Top()]++
+	for i := 0; t.QueuedGangs > limit && i < len(t.TenantLines); i++ {
+		tenants[t.TenantLines[i].Tenant.Top()]++
 	}
 	var all []*state.Pending
-	for _, l := range t.Lines {
+	for _, l := range t.TenantLines {
 		full := len(all) + limit
 		if len(tenants) > 0 {
 			full = len(all) + limit/len(tenants)/tenants[l.Tenant.Top()] + 1
@@ -138,7 +138,7 @@ func sizeWithinQuota(pending *state.Pending, granted *fairshare.Grants) int {
 
 // sampleDemand reports to the warm pool planner which lanes the running and pending gangs request.
 func (e *Engine) sampleDemand() {
-	if !e.state.Models.KeepsWarm() || e.state.Now.Before(e.state.Pools.NextSample()) {
+	if !e.state.Models.PricesLoads() || e.state.Now.Before(e.state.Pools.NextSample()) {
 		return
 	}
 	sample := warmpool.NewSample(len(e.state.Tiers), e.state.Capacity())
@@ -151,16 +151,16 @@ func (e *Engine) sampleDemand() {
 	}
 	for _, r := range e.state.Runs.ByEnd {
 		// No tier can preempt a run within a guarantee or a min_share, so such a run counts in the highest tier.
-		owed := entitlement.Of(e.state).Owed(r)
-		add(r.Tier.Rank*btoi(!owed), r.Tenant, r.Shape, &r.Size, r.Size.GPUs())
+		owed := entitlement.Of(e.state).IsEntitled(r)
+		add(r.Tier.Index*btoi(!owed), r.Tenant, r.Shape, &r.Size, r.Size.GPUs())
 	}
 	for _, t := range e.state.Tiers {
-		for _, c := range t.Classes {
-			if e.state.Stuck(c.Shape) {
+		for _, c := range t.ShapeClasses {
+			if e.state.Unrunnable(c.Shape) {
 				continue
 			}
 			for _, q := range c.Subqueues {
-				add(t.Rank, q.Tenant, c.Shape, &c.Shape.Sizes[0], q.GPUs)
+				add(t.Index, q.Tenant, c.Shape, &c.Shape.Sizes[0], q.RequestedGPUs)
 			}
 		}
 	}

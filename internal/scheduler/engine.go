@@ -69,7 +69,7 @@ func (e *Engine) advance(now time.Time) error {
 	}
 	e.state.Step = state.Step{Open: true, NewPeriod: e.state.PeriodStart().After(period)}
 	e.state.Cache.Invalidate(state.UntilEvent)
-	order.Accrue(e.state, e.state.Ledger.Advance(e.state.Now))
+	order.AccrueWaitTime(e.state, e.state.Ledger.Advance(e.state.Now))
 	if elapsed := entitlement.SampledPeriod(e.state).Sub(sampled); elapsed > 0 {
 		entitlement.SettleDebts(e.state, elapsed)
 	}
@@ -98,7 +98,7 @@ func (e *Engine) Decide() []Decision {
 		p = e.runPasses()
 	}
 	reserve.Publish(e.state)
-	order.UpdateLeaders(e.state)
+	order.UpdateHeads(e.state)
 	e.waits.Update(p)
 	return e.finish()
 }

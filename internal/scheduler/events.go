@@ -28,7 +28,7 @@ func (ev Together) apply(e *Engine) error {
 func (ev NodeSet) apply(e *Engine) error {
 	old := e.state.Cluster.Node(ev.Node.ID)
 	gpus := 0
-	before := cluster.Room{}
+	before := cluster.Resources{}
 	if old != nil {
 		gpus = old.Usable().Count()
 		before = old.Remaining(cluster.Usable)
@@ -79,7 +79,7 @@ func (ev Submit) apply(e *Engine) error {
 	if r := e.state.Runs.ByID[g.ID]; e.state.Queue.ByID[g.ID] != nil || r != nil && r.Attempt >= g.Attempt {
 		return fmt.Errorf("queue gang %s for attempt %d: %w", g.ID, g.Attempt, ErrPresent)
 	}
-	t := e.state.TierFor(g)
+	t := e.state.EnsureTier(g)
 	if t == nil {
 		return shape.UnknownTier(g.Spec.Tier, e.state.Config.Tiers)
 	}
@@ -175,7 +175,7 @@ func (ev Saved) apply(e *Engine) error {
 	r, err := e.state.Runs.Attempt(ev.ID, ev.Attempt, "a checkpoint")
 	if err == nil {
 		if r.UnsavedAfter > 0 && ev.Done > r.Saved {
-			r.UnsavedAfter = min(r.UnsavedAfter, (r.Ran(e.state.Now)+protect.MinRun(&e.state.Config, r.MoveCost()))/2)
+			r.UnsavedAfter = min(r.UnsavedAfter, (r.TimeRunning(e.state.Now)+protect.MinRun(&e.state.Config, r.MoveCost()))/2)
 		}
 		r.Saved = max(r.Saved, ev.Done)
 		r.ReportsSaves = true
@@ -184,7 +184,7 @@ func (ev Saved) apply(e *Engine) error {
 		if r.Saved > r.Done {
 			r.Lost = 0
 		}
-		protect.Reprotect(r)
+		protect.UpdateProtection(r)
 	}
 	return err
 }
@@ -199,7 +199,7 @@ func (ev Began) apply(e *Engine) error {
 	}
 	r.Ready = e.state.Now
 	r.Unconfirmed = false
-	protect.Reprotect(r)
+	protect.UpdateProtection(r)
 	e.preloader.Restart()
 	if before := r.End; r.Stop == nil {
 		e.state.Runs.Reestimate(r, e.state.Now)
@@ -231,7 +231,7 @@ func (ev Unsaved) apply(e *Engine) error {
 	if err != nil || r.Stop == nil || !r.Stop.Optional {
 		return err
 	}
-	r.UnsavedAfter = r.Ran(e.state.Now)
+	r.UnsavedAfter = r.TimeRunning(e.state.Now)
 	if r.Plan != nil {
 		if pending := e.state.Queue.ByID[r.Plan.Owner]; pending != nil {
 			pending.ReviewedAt = time.Time{}
@@ -250,7 +250,7 @@ func (ev Progress) apply(e *Engine) error {
 		return err
 	}
 	before := r.End
-	r.Paced = true
+	r.EstimateFromProgress = true
 	r.Estimate = r.Progress(e.state.Now) + time.Duration(min(float64(ev.Remaining)*r.Rate, float64(gang.MaxDuration)))
 	e.state.Runs.Reestimate(r, e.state.Now)
 	if r.End.After(before) {
@@ -276,7 +276,7 @@ func (ev Parked) apply(e *Engine) error {
 	lane.RAM = ram
 	// A report may predate a model switch, and may therefore list the lane's active model as parked.
 	fits := func(key string) bool {
-		return lane.Switches(key, gpus) && !ram.Has(key) && len(ram.Parked) < gang.MaxParkedModels
+		return lane.CanSwitchTo(key, gpus) && !ram.Has(key) && len(ram.Parked) < gang.MaxParkedModels
 	}
 	for _, m := range ev.Models {
 		if key := e.state.Models.LaneKey(m); fits(key) {

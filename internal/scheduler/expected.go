@@ -20,7 +20,7 @@ func (e *Engine) ExpectedTimes(id gang.ID, now time.Time) (starts, ends, protect
 	if r := e.state.Runs.ByID[id]; r != nil && r.Stop == nil {
 		ends = r.End
 		until := e.state.TimeAt(r.Protection.Until)
-		if r.Starting(&e.state.Config, now) {
+		if r.FirstStepOverdue(&e.state.Config, now) {
 			until = until.Add(now.Sub(r.Ready)) // Assume that the run takes its first step now.
 		}
 		if until.After(now) {
@@ -47,10 +47,10 @@ func (e *Engine) Shares(now time.Time) client.Shares {
 	wanted := make(map[*fairshare.Account]int)
 	for _, t := range e.state.Tiers {
 		row := client.TierShare{
-			Name: t.Name, Priority: t.Priority, MinShare: t.MinShare, CreditGPUSeconds: t.Credit, Running: t.Running,
+			Name: t.Name, Priority: t.Priority, MinShare: t.MinShare, CreditGPUSeconds: t.Credit, Running: t.RunningGPUs,
 			TargetMillis: t.TargetWait.Milliseconds(),
 		}
-		for _, l := range t.Lines {
+		for _, l := range t.TenantLines {
 			for _, pending := range l.All() {
 				if pending.Held {
 					continue
@@ -61,7 +61,7 @@ func (e *Engine) Shares(now time.Time) client.Shares {
 				wanted[l.Tenant] += pending.Spec.GPUs
 			}
 		}
-		out.Running += t.Running
+		out.Running += t.RunningGPUs
 		out.Tiers = append(out.Tiers, row)
 	}
 	out.Free = e.state.Cluster.GPUs(cluster.Free)

@@ -76,12 +76,12 @@ func (f *Follower) ApplyDecisions(decisions []Decision) error {
 		}
 	}
 	f.updatePlans()
-	admit.HoldQuotas(e.state)
+	admit.UpdateQuotaHolds(e.state)
 	f.inferReservations(decisions)
 	f.recordOvertaking()
 	e.state.Cache.Invalidate(state.UntilEvent)
-	order.UpdateLeaders(e.state)
-	e.waits.DropFlags()
+	order.UpdateHeads(e.state)
+	e.waits.ClearStaleWaits()
 	e.finish()
 	return nil
 }
@@ -192,20 +192,20 @@ func (f *Follower) stop(d Stop) error {
 	if r == nil {
 		return errNotRunning
 	}
-	resize := &state.Plan{Owner: r.ID, Resizes: true, Target: &placement.Result{}, Tenant: r.Tenant, More: max(0, d.To-r.Size.GPUs())}
+	resize := &state.Plan{Owner: r.ID, Resizes: true, Target: &placement.Result{}, Tenant: r.Tenant, AddedGPUs: max(0, d.To-r.Size.GPUs())}
 	if d.For != "" {
 		pending := e.state.Queue.ByID[d.For]
 		if pending == nil {
 			return fmt.Errorf("its preemptor %s is not pending", d.For)
 		}
-		if pending.Plan == nil || pending.Plan.Resizes || !pending.Plan.By.Equal(d.By) {
+		if pending.Plan == nil || pending.Plan.Resizes || !pending.Plan.GraceEnd.Equal(d.By) {
 			f.dropPlans(pending.ID)
-			pending.Plan = &state.Plan{Owner: pending.ID, Target: &placement.Result{}, By: d.By, Tenant: pending.Tenant, More: pending.Spec.GPUs}
+			pending.Plan = &state.Plan{Owner: pending.ID, Target: &placement.Result{}, GraceEnd: d.By, Tenant: pending.Tenant, AddedGPUs: pending.Spec.GPUs}
 			e.state.Plans.Add(pending.Plan)
 		}
 		pending.Plan.Victims = append(pending.Plan.Victims, r)
 		r.Plan = pending.Plan
-		resize.By = d.By
+		resize.GraceEnd = d.By
 	}
 	if d.Cause == Resized || d.Cause == Moved {
 		e.state.Plans.Add(resize)
@@ -217,7 +217,7 @@ func (f *Follower) stop(d Stop) error {
 func (f *Follower) preload(d Preload) error {
 	n := f.e.state.Cluster.Node(d.Place.Node)
 	gpus := cluster.MaskOf(d.Place.GPUs)
-	if n == nil || n.Lane(gpus) == nil || !n.Lane(gpus).Switches(d.Model, gpus) {
+	if n == nil || n.Lane(gpus) == nil || !n.Lane(gpus).CanSwitchTo(d.Model, gpus) {
 		return fmt.Errorf("cannot preload model %s: node %s has no lane for it on GPUs %v", gang.ModelOfLaneKey(d.Model), d.Place.Node, d.Place.GPUs)
 	}
 	(&preload.PreloadRound{Preloader: f.e.preloader}).Order(n, n.Lane(gpus), d.Model, d.Evict)
@@ -286,7 +286,7 @@ func (f *Follower) inferReservations(decisions []Decision) {
 		pending.Reservation = nil
 		return !pending.Queued() || pending.Promise.Start.Before(e.state.Now)
 	})
-	o := order.OrderRunnable(e.state)
+	o := order.NewRunnableOrdering(e.state)
 	renewed := make(map[gang.ID]bool)
 	for _, d := range decisions {
 		if d, ok := d.(Reserve); ok {
@@ -294,11 +294,11 @@ func (f *Follower) inferReservations(decisions []Decision) {
 		}
 	}
 	precedence := func(pending *state.Pending) int {
-		k := pending.Tier.Kept
-		return 4*btoi(renewed[pending.ID]) + 2*btoi(o.WithinGuarantee(pending, contract.Smallest(pending.Spec))) + btoi(k.Queued() && k.Tenant == pending.Tenant && pending.Seq <= k.Seq)
+		k := pending.Tier.StickyHead
+		return 4*btoi(renewed[pending.ID]) + 2*btoi(o.WithinGuarantee(pending, contract.FewestGPUs(pending.Spec))) + btoi(k.Queued() && k.Tenant == pending.Tenant && pending.Seq <= k.Seq)
 	}
 	slices.SortFunc(f.reserved, func(a, b *state.Pending) int {
-		return cmp.Or(cmp.Compare(precedence(b), precedence(a)), o.RankOf(a).Compare(o.RankOf(b)))
+		return cmp.Or(cmp.Compare(precedence(b), precedence(a)), o.SortKeyOf(a).Compare(o.SortKeyOf(b)))
 	})
 	held := make(map[*state.Tier]int)
 	for _, pending := range f.reserved {

@@ -115,9 +115,9 @@ func (fz *fuzzer) drawNode(t *rapid.T) cluster.Spec {
 		}
 	}
 	// An unknown capacity is no limit. The resources that other jobs hold vary.
-	s.Capacity = cluster.Room{CPUMHz: rapid.SampledFrom([]int{0, 4000}).Draw(t, "cpu"), MemoryMiB: rapid.SampledFrom([]int{0, 800}).Draw(t, "capacity")}
+	s.Capacity = cluster.Resources{CPUMHz: rapid.SampledFrom([]int{0, 4000}).Draw(t, "cpu"), MemoryMiB: rapid.SampledFrom([]int{0, 800}).Draw(t, "capacity")}
 	s.CoreMHz = 500
-	s.Foreign = cluster.Room{CPUMHz: rapid.SampledFrom([]int{0, 0, 1500, 5000}).Draw(t, "foreign cpu"), MemoryMiB: rapid.SampledFrom([]int{0, 0, 300}).Draw(t, "foreign memory")}
+	s.Foreign = cluster.Resources{CPUMHz: rapid.SampledFrom([]int{0, 0, 1500, 5000}).Draw(t, "foreign cpu"), MemoryMiB: rapid.SampledFrom([]int{0, 0, 300}).Draw(t, "foreign memory")}
 	s.GPUs = slices.Clone(s.GPUs)
 	s.Draining = rapid.IntRange(0, 9).Draw(t, "draining") == 0
 	s.Schedulable = !s.Draining && rapid.IntRange(0, 9).Draw(t, "schedulable") > 0

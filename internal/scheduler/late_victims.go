@@ -14,7 +14,7 @@ import (
 // one load time after the end of the grace period. The extra time allows for an owner that chose the victims for
 // their warm lanes.
 func victimsOverdueAt(p *state.Plan, pending *state.Pending) time.Time {
-	return p.By.Add(pending.Shape.Load)
+	return p.GraceEnd.Add(pending.Shape.Load)
 }
 
 // bypassLateVictim starts one of a tier's preemptors on other free GPUs if its victims are slow to exit or cannot

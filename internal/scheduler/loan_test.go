@@ -16,10 +16,10 @@ func TestLoan_SlowStartDoesNotUseUpItsTime(t *testing.T) {
 	h.apply(Release{Seat{ID: "long", Attempt: 1}})
 
 	r := h.e.state.Runs.ByID["backfill"]
-	for r.Stop == nil && r.Ran(h.now) < 2*time.Hour {
+	for r.Stop == nil && r.TimeRunning(h.now) < 2*time.Hour {
 		h.advance(time.Minute)
 	}
-	if ran := r.Ran(h.now); ran < 65*time.Minute || ran > 70*time.Minute {
+	if ran := r.TimeRunning(h.now); ran < 65*time.Minute || ran > 70*time.Minute {
 		t.Errorf("the backfilled gang ran for %s, want its estimate of 50m, 15m more, and at most one review period", ran)
 	}
 }

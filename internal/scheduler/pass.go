@@ -23,12 +23,12 @@ func (p passRunner) run() (repeat bool) {
 	o := p.Order
 	p.evaluateOrganizations()
 	for _, t := range p.Engine.Tiers {
-		for pending := o.Guaranteed(t); pending != nil && p.Head == nil; pending = o.Guaranteed(t) {
+		for pending := o.FirstGuaranteed(t); pending != nil && p.BlocksAll == nil; pending = o.FirstGuaranteed(t) {
 			p.evaluate(o.Take(pending), state.ByGuarantee)
 		}
 	}
 	for _, t := range p.Engine.Tiers {
-		for pending, phase := o.Entitled(t); pending != nil && p.Head == nil; pending, phase = o.Entitled(t) {
+		for pending, phase := o.FirstEntitled(t); pending != nil && p.BlocksAll == nil; pending, phase = o.FirstEntitled(t) {
 			if blocked := p.evaluate(o.Take(pending), phase); blocked {
 				break
 			}
@@ -58,8 +58,8 @@ func (p passRunner) run() (repeat bool) {
 // evaluateTier evaluates a tier's gangs in fair-share order.
 func (p passRunner) evaluateTier(t *state.Tier) {
 	rest := newBackfill(p.Pass, t)
-	for p.Head == nil && t.Queued > 0 {
-		pending := p.Order.Ahead(t)
+	for p.BlocksAll == nil && t.QueuedGangs > 0 {
+		pending := p.Order.StickyOrUrgent(t)
 		if pending == nil && p.FrontOpen(t) {
 			pending = p.Order.First(t)
 			if pending == nil {
@@ -74,7 +74,7 @@ func (p passRunner) evaluateTier(t *state.Tier) {
 			continue
 		}
 
-		p.PassedOver = true
+		p.LeftWaiting = true
 		pending = rest.next()
 		if pending == nil {
 			return
@@ -114,37 +114,37 @@ func (p passRunner) evaluate(pending *state.Pending, phase state.Phase) (blocked
 		preempt.Begin(p.Pass, pending, best, phase)
 		return false
 	}
-	p.PassedOver = true
+	p.LeftWaiting = true
 	if pending.Spec.Warmup {
 		return false
 	}
 	// A gang over its quota blocks no other gang. Skip its tenant's similar gangs, which would exceed the quota too.
 	if best == nil && (c.Front || phase == state.ByGuarantee) && admit.OverQuota(pending) {
-		pending.Subqueue.Skipped = p.Order.ID
-		pending.Subqueue.SkippedFrom = pending.Shortest / 2
+		pending.Subqueue.SkippedBy = p.Order.ID
+		pending.Subqueue.MinSkippedRunTime = pending.MinRunTime / 2
 		return false
 	}
 	if best != nil && reserve.DrainsTooLong(c, best.Reservation) {
-		pending.Turn = 0 // Let the pass evaluate the gang again, in its tier's fair-share order.
+		pending.TakenBy = 0 // Let the pass evaluate the gang again, in its tier's fair-share order.
 		return true
 	}
 	if c.Front {
 		p.Obstacles[pending] = c.Reason()
-		pending.Flag()
+		pending.InvalidateWaitReason()
 	}
 	if best != nil {
-		reserve.Enter(p.Pass, pending, best.Reservation, phase)
-		if pending.LeadsOrganization() {
+		reserve.Add(p.Pass, pending, best.Reservation, phase)
+		if pending.IsOrgHead() {
 			return true // An organization's head does not count against its tier's reservations.
 		}
-		if p.Fronts[pending.Tier.Rank].Extra < reserve.ExtraReservations && reserve.GainsNoShare(p.Engine, pending) {
-			p.Fronts[pending.Tier.Rank].Extra++
+		if p.Fronts[pending.Tier.Index].ExtraReservations < reserve.ExtraReservations && reserve.GainsNoShare(p.Engine, pending) {
+			p.Fronts[pending.Tier.Index].ExtraReservations++
 			return true
 		}
 	}
 	p.CountBlocked(pending)
 	if p.Engine.Config.Policy.NoBackfill {
-		p.Head = pending
+		p.BlocksAll = pending
 	}
 	return true
 }
@@ -163,7 +163,7 @@ func cheapestOption(c *place.Chooser) *place.Option {
 		return preempt.ChooseAtQuota(c)
 	}
 	mayStart := c.Front || c.Phase == state.ByGuarantee || preempt.MayBackfill(e, pending)
-	mayPreempt := preempt.May(c)
+	mayPreempt := preempt.MaySearch(c)
 	mayWait := c.Front && !e.Config.Policy.NoBackfill
 	warm := pending.Shape.LoadMatters
 

@@ -28,31 +28,31 @@ import (
 func (p passRunner) evaluateOrganizations() {
 	q := p.Engine.Queue
 	o := p.Order
-	if len(q.OrgLeaders) == 0 && !slices.ContainsFunc(p.Engine.Ledger.Organizations(), order.AwaitsGuarantee) {
+	if len(q.OrgHeads) == 0 && !slices.ContainsFunc(p.Engine.Ledger.Organizations(), order.AwaitsGuarantee) {
 		return
 	}
-	previous := q.OrgLeaders
+	previous := q.OrgHeads
 	blocked := make(map[*fairshare.Account]bool)
-	q.OrgLeaders = nil
+	q.OrgHeads = nil
 	tryAsHead := func(pending *state.Pending) bool {
 		org := pending.Tenant.Parent()
-		eligible := pending.Queued() && org != nil && !blocked[org] && p.Head == nil && o.Remains(pending) && o.WithinGuarantee(pending, contract.Smallest(pending.Spec))
+		eligible := pending.Queued() && org != nil && !blocked[org] && p.BlocksAll == nil && o.Remains(pending) && o.WithinGuarantee(pending, contract.FewestGPUs(pending.Spec))
 		if !eligible || !p.evaluate(o.Take(pending), state.ByGuarantee) {
-			pending.OrgLeaderSince = time.Time{}
+			pending.OrgHeadSince = time.Time{}
 			return false
 		}
-		q.OrgLeaders = append(q.OrgLeaders, pending)
+		q.OrgHeads = append(q.OrgHeads, pending)
 		blocked[org] = true
 		return true
 	}
-	slices.SortFunc(previous, order.ByLeadership)
+	slices.SortFunc(previous, order.ByOrgHeadSince)
 	for _, pending := range previous {
 		tryAsHead(pending)
 	}
-	for pending := o.NextOrgLeader(blocked); pending != nil && p.Head == nil; pending = o.NextOrgLeader(blocked) {
-		pending.OrgLeaderSince = p.Engine.Now
+	for pending := o.NextOrgHead(blocked); pending != nil && p.BlocksAll == nil; pending = o.NextOrgHead(blocked) {
+		pending.OrgHeadSince = p.Engine.Now
 		becameHead := tryAsHead(pending)
-		if becameHead && !slices.IsSortedFunc(q.OrgLeaders, order.ByLeadership) {
+		if becameHead && !slices.IsSortedFunc(q.OrgHeads, order.ByOrgHeadSince) {
 			p.Repeat = true
 		}
 	}

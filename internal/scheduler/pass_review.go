@@ -15,7 +15,7 @@ import (
 // tier in fair-share order, once in each review period.
 func (p passRunner) lendBehindFront(t *state.Tier) {
 	e := p.Engine
-	if !e.Step.NewPeriod || p.Head != nil || !e.Config.Reclaims() {
+	if !e.Step.NewPeriod || p.BlocksAll != nil || !e.Config.Reclaims() {
 		return
 	}
 	for p.lendNext(t) {
@@ -27,7 +27,7 @@ func (p passRunner) lendBehindFront(t *state.Tier) {
 func (p passRunner) lendNext(t *state.Tier) bool {
 	e := p.Engine
 	var gangs []*state.Pending
-	for _, c := range t.Classes {
+	for _, c := range t.ShapeClasses {
 		if c.Shape.Warmup || !e.Shapes.FitsFree(c.Shape.Sizes) {
 			continue
 		}
@@ -37,7 +37,7 @@ func (p passRunner) lendNext(t *state.Tier) bool {
 			}
 		}
 	}
-	slices.SortFunc(gangs, func(a, b *state.Pending) int { return p.Order.RankOf(a).Compare(p.Order.RankOf(b)) })
+	slices.SortFunc(gangs, func(a, b *state.Pending) int { return p.Order.SortKeyOf(a).Compare(p.Order.SortKeyOf(b)) })
 	for _, pending := range gangs {
 		c := place.NewChooser(p.Pass, pending, state.ByShare)
 		if o := reserve.LoanOption(c); o != nil {
@@ -52,8 +52,8 @@ func (p passRunner) lendNext(t *state.Tier) bool {
 // reserve GPUs. It goes in fair-share order, and begins with each tenant's first gang of each shape.
 func (p passRunner) reviewAllBehindFront(t *state.Tier) {
 	e := p.Engine
-	old := func(r *state.Run) bool { return r.Ran(e.Now) >= e.Config.LongWait() }
-	if !e.Step.NewPeriod || t.Queued == 0 || p.Head != nil || !slices.ContainsFunc(e.Runs.ByEnd, old) {
+	old := func(r *state.Run) bool { return r.TimeRunning(e.Now) >= e.Config.LongWait() }
+	if !e.Step.NewPeriod || t.QueuedGangs == 0 || p.BlocksAll != nil || !slices.ContainsFunc(e.Runs.ByEnd, old) {
 		return
 	}
 	// A gang that exceeds only its organization's quota is eligible, because the organization's tenants compete for
@@ -69,7 +69,7 @@ func (p passRunner) reviewAllBehindFront(t *state.Tier) {
 		return q.All()[at]
 	}
 	var gangs []*state.Pending
-	for _, c := range t.Classes {
+	for _, c := range t.ShapeClasses {
 		for _, q := range c.Subqueues {
 			if pending := next(q); pending != nil {
 				gangs = append(gangs, pending)
@@ -77,7 +77,7 @@ func (p passRunner) reviewAllBehindFront(t *state.Tier) {
 		}
 	}
 	for failed := 0; len(gangs) > 0 && failed < contract.MaxReviews; {
-		pending := slices.MinFunc(gangs, func(a, b *state.Pending) int { return p.Order.RankOf(a).Compare(p.Order.RankOf(b)) })
+		pending := slices.MinFunc(gangs, func(a, b *state.Pending) int { return p.Order.SortKeyOf(a).Compare(p.Order.SortKeyOf(b)) })
 		gangs = slices.DeleteFunc(gangs, func(o *state.Pending) bool { return o == pending })
 		q := pending.Subqueue
 		// Check again, because another gang may have taken the quota since.

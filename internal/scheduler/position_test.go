@@ -56,7 +56,7 @@ func TestPosition_TimeAsFirstBlockedGangAccumulates(t *testing.T) {
 		e.state.Ledger.Account("a").Past = 1
 		e.state.Ledger.Account("c").Past = 0
 		out, err := e.Apply(Submit{newcomer}, now)
-		if moved := movesWide(out); err != nil || moved != (led < order.KeepPosition) {
+		if moved := movesWide(out); err != nil || moved != (led < order.StickyAfter) {
 			t.Errorf("after %s as the first blocked gang: decided %+v, %v", led, out, err)
 		}
 		if _, err := e.Apply(Withdraw{"newcomer"}, now.Add(time.Minute)); err != nil {

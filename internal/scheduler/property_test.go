@@ -247,8 +247,8 @@ func (fz *fuzzer) checkUsage(t *rapid.T) {
 				n += len(m.GPUs)
 			}
 		}
-		if n != tier.Running || tier.Credit < 0 || math.IsNaN(tier.Credit) {
-			t.Fatalf("tier %s counts %d running GPUs, want %d; its credit is %f, want at least 0", tier.Name, tier.Running, n, tier.Credit)
+		if n != tier.RunningGPUs || tier.Credit < 0 || math.IsNaN(tier.Credit) {
+			t.Fatalf("tier %s counts %d running GPUs, want %d; its credit is %f, want at least 0", tier.Name, tier.RunningGPUs, n, tier.Credit)
 		}
 	}
 	passed := make(map[*state.Pending]int)
@@ -260,8 +260,8 @@ func (fz *fuzzer) checkUsage(t *rapid.T) {
 		}
 	}
 	for id, pending := range fz.e.state.Queue.ByID {
-		if pending.Passed != passed[pending] {
-			t.Fatalf("%s counts %d GPUs of runs that overtook it, want %d", id, pending.Passed, passed[pending])
+		if pending.OvertakenByGPUs != passed[pending] {
+			t.Fatalf("%s counts %d GPUs of runs that overtook it, want %d", id, pending.OvertakenByGPUs, passed[pending])
 		}
 	}
 	for _, r := range fz.e.state.Runs.ByEnd {
@@ -272,8 +272,8 @@ func (fz *fuzzer) checkUsage(t *rapid.T) {
 			}
 			left += btoi(s != nil)
 		}
-		if left != r.Held || left == 0 {
-			t.Fatalf("%d seats of %s are counted as held, want %d and at least 1", r.Held, r.ID, left)
+		if left != r.HeldSeats || left == 0 {
+			t.Fatalf("%d seats of %s are counted as held, want %d and at least 1", r.HeldSeats, r.ID, left)
 		}
 	}
 	if len(fz.e.state.Queue.ByID) != len(fz.waiting) || len(fz.e.queuedIDs()) != len(fz.waiting) {

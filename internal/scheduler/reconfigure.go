@@ -32,30 +32,30 @@ func (e *Engine) configure() {
 	e.state.Ledger.Configure(e.state.Config.Organizations, e.state.Config.Tenants, e.state.Config.HalfLife)
 	e.state.Pools.SetMinimum(e.state.Models.Configure(e.state.Config.Models))
 
-	e.state.Capped = slices.ContainsFunc(e.state.Config.Tenants, func(t Tenant) bool { return t.MaxGPUs > 0 }) ||
+	e.state.HasQuotas = slices.ContainsFunc(e.state.Config.Tenants, func(t Tenant) bool { return t.MaxGPUs > 0 }) ||
 		slices.ContainsFunc(e.state.Config.Organizations, func(o Organization) bool { return o.MaxGPUs > 0 })
 	var tiers []*state.Tier
 	for _, c := range slices.SortedStableFunc(slices.Values(e.state.Config.Tiers), contract.ByPriority) {
 		t := e.state.Tier(c.Name)
 		if t == nil || slices.Contains(tiers, t) {
-			t = &state.Tier{Holds: &e.state.Holds}
+			t = &state.Tier{QuotaHolds: &e.state.QuotaHolds}
 		}
 		tiers = append(tiers, t)
 		t.Tier = c
 	}
 	for _, t := range e.state.Tiers {
-		inUse := t.Queued > 0 || slices.ContainsFunc(e.state.Runs.ByEnd, func(r *state.Run) bool { return r.Tier == t })
+		inUse := t.QueuedGangs > 0 || slices.ContainsFunc(e.state.Runs.ByEnd, func(r *state.Run) bool { return r.Tier == t })
 		if inUse && !slices.Contains(tiers, t) {
 			tiers = append(tiers, t)
 			t.Tier = Tier{Name: t.Name}
 		}
 	}
 	for i, t := range tiers {
-		t.Rank = i
+		t.Index = i
 		if t.MinShare == 0 {
 			t.Credit = 0
 		}
-		for _, l := range t.Lines {
+		for _, l := range t.TenantLines {
 			l.Deadlines.Rebuild(l.All())
 		}
 	}
@@ -65,16 +65,16 @@ func (e *Engine) configure() {
 // refreshModelTimes applies the models' current load times and speeds to all gangs.
 func (e *Engine) refreshModelTimes() {
 	for _, r := range e.state.Runs.ByEnd {
-		e.state.Models.Measure(r.Shape)
-		protect.Reprotect(r)
+		e.state.Models.SetTimes(r.Shape)
+		protect.UpdateProtection(r)
 	}
 	for _, t := range e.state.Tiers {
-		for _, c := range t.Classes {
-			e.state.Models.Measure(c.Shape)
+		for _, c := range t.ShapeClasses {
+			e.state.Models.SetTimes(c.Shape)
 		}
 	}
 	e.state.Queue.Reshape(e.state.Queue.Where(func(pending *state.Pending) bool {
-		return pending.Shape.LoadMatters != e.state.Models.LoadMatters(pending.Gang) || pending.Shortest != pending.ShortestRun()
+		return pending.Shape.LoadMatters != e.state.Models.LoadMatters(pending.Gang) || pending.MinRunTime != pending.ComputeMinRunTime()
 	})...)
 }
 

@@ -18,7 +18,7 @@ import (
 // nodeWithResources returns a node with 8 GPUs, 100 GiB and 16 cores of 1,000 MHz.
 func nodeWithResources(id string) cluster.Spec {
 	s := benchNode(id, "l0")
-	s.Capacity = cluster.Room{CPUMHz: 16_000, MemoryMiB: 100 << 10}
+	s.Capacity = cluster.Resources{CPUMHz: 16_000, MemoryMiB: 100 << 10}
 	s.CoreMHz = 1000
 	return s
 }
@@ -87,7 +87,7 @@ const gib = 1 << 10
 
 func TestResources_GangWithoutMemoryWaitsWithAReason(t *testing.T) {
 	n := nodeWithResources("n-3")
-	n.Foreign = cluster.Room{CPUMHz: 15_000, MemoryMiB: 88 * gib}
+	n.Foreign = cluster.Resources{CPUMHz: 15_000, MemoryMiB: 88 * gib}
 	for _, c := range []struct {
 		need gang.Need
 		want string // empty if the gang starts

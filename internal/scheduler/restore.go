@@ -42,7 +42,7 @@ func Restore(c Config, s Snapshot) (*Engine, error) {
 			return nil, fmt.Errorf("restore an engine from a snapshot: %w", err)
 		}
 	}
-	admit.HoldQuotas(e.state)
+	admit.UpdateQuotaHolds(e.state)
 	return e, nil
 }
 
@@ -75,9 +75,9 @@ func (rs *restorer) restoreTenantsAndTiers() error {
 		rs.e.state.Ledger.Account(t.Name).SetDebt(t.Debt)
 	}
 	for i, t := range rs.snapshot.Tiers {
-		tier := rs.e.state.TierFor(Gang{Spec: &gang.Spec{Tier: t.Name}, Accepted: true})
-		if tier.Rank != i {
-			return fmt.Errorf("tier %q is number %d by priority, and number %d in the rules", t.Name, i, tier.Rank)
+		tier := rs.e.state.EnsureTier(Gang{Spec: &gang.Spec{Tier: t.Name}, Accepted: true})
+		if tier.Index != i {
+			return fmt.Errorf("tier %q is number %d by priority, and number %d in the rules", t.Name, i, tier.Index)
 		}
 		tier.Credit = t.Credit
 		tier.BlockedFor = time.Duration(t.BlockedFor)
@@ -92,7 +92,7 @@ func (rs *restorer) restoreShapes() error {
 			return fmt.Errorf("shape %q has no size", s.Key)
 		}
 		sh := &shape.Shape{Key: s.Key, LoadMatters: s.LoadMatters, Warmup: s.Warmup, Model: gang.ModelOfLaneKey(s.Model), Lane: s.Model}
-		rs.e.state.Models.Measure(sh)
+		rs.e.state.Models.SetTimes(sh)
 		for _, size := range s.Sizes {
 			if err := rs.validateSize(size); err != nil {
 				return fmt.Errorf("shape %q: %w", s.Key, err)
@@ -151,7 +151,7 @@ func (rs *restorer) restoreRuns() error {
 			ID: r.ID, Seq: r.Seq, Attempt: r.Attempt, Spec: r.Spec, Tier: e.state.Tier(r.Spec.Tier), Tenant: e.state.Ledger.Account(r.Spec.Tenant), Shape: sh,
 			Place: r.Place, Size: r.Size.size(rs.e.state.Cluster), Seats: make([]*state.Seat, len(r.Place)), GPU: r.GPU, Began: r.Began, Ready: r.Ready, Done: r.Done, Rate: r.Rate,
 			Saved: r.Saved, ReportsSaves: r.TellsSaves, Estimate: r.Estimate, End: r.End, Cold: r.Cold, Backfilled: r.Passing,
-			Unconfirmed: r.Unconfirmed, Slice: r.Slice, Lost: r.Lost, SaveCost: r.SaveCost, Paced: r.Paced,
+			Unconfirmed: r.Unconfirmed, Slice: r.Slice, Lost: r.Lost, SaveCost: r.SaveCost, EstimateFromProgress: r.Paced,
 			UnsavedAfter: r.UnsavedAfter, Handover: r.Handover, Loan: r.Loan, Displaced: r.Displaced, Disfavor: r.Disfavor,
 			UploadTime: r.UploadTime, Download: r.Download,
 		}
@@ -163,7 +163,7 @@ func (rs *restorer) restoreRuns() error {
 			run.Stop = &stop
 		}
 		rs.running = append(rs.running, run)
-		protect.Protect(run)
+		protect.SetProtection(run)
 		e.state.Runs.Add(run)
 		if !r.Newest && e.state.Runs.ByID[r.ID] == run {
 			delete(e.state.Runs.ByID, r.ID)
@@ -184,7 +184,7 @@ func (rs *restorer) validateRun(r RunState) error {
 
 func (rs *restorer) restoreSeats() error {
 	for _, s := range rs.snapshot.Seats {
-		h, err := rs.e.state.Runs.Vacant(s.Seat, gang.Member{Node: s.Node, GPUs: s.GPUs.Indexes()}, s.Need)
+		h, err := rs.e.state.Runs.VacantHolding(s.Seat, gang.Member{Node: s.Node, GPUs: s.GPUs.Indexes()}, s.Need)
 		if err == nil && s.Run != nil && (*s.Run < 0 || *s.Run >= len(rs.running)) {
 			err = fmt.Errorf("member %d of gang %s, attempt %d: %w", s.Seat.Member, s.Seat.ID, s.Seat.Attempt, errIndexRange)
 		}
@@ -213,9 +213,9 @@ func (rs *restorer) restoreQueue() error {
 		}
 	}
 	for i, t := range rs.snapshot.Tiers {
-		rs.e.state.Tiers[i].Leader = rs.e.state.Queue.ByID[t.First]
-		rs.e.state.Tiers[i].Kept = rs.e.state.Queue.ByID[t.Kept]
-		if k := rs.e.state.Tiers[i].Kept; k != nil && k.Tier != rs.e.state.Tiers[i] {
+		rs.e.state.Tiers[i].Head = rs.e.state.Queue.ByID[t.First]
+		rs.e.state.Tiers[i].StickyHead = rs.e.state.Queue.ByID[t.Kept]
+		if k := rs.e.state.Tiers[i].StickyHead; k != nil && k.Tier != rs.e.state.Tiers[i] {
 			return fmt.Errorf("gang %q keeps its position in tier %q, but is pending in another", t.Kept, t.Name)
 		}
 	}
@@ -254,17 +254,17 @@ func (rs *restorer) restorePendingGang(s WaiterState) error {
 	pending := &state.Pending{
 		Gang: s.Gang, Tier: e.state.Tier(s.Gang.Spec.Tier), Tenant: e.state.Ledger.Account(s.Gang.Spec.Tenant), Estimate: s.Estimate,
 		ReviewedAt: s.ReviewedAt, Draining: s.Draining, Displaced: s.Displaced, ExpectedStart: s.ExpectedStart, Arrived: s.Arrived,
-		Promise: state.Promise{Start: s.Start, Since: s.Since, Due: s.Due}, PricedAt: s.PricedAt, Passed: s.Passed, Leading: s.Leading, Wait: state.WaitState{Obstacle: state.Obstacle{Code: s.Code, By: s.For}},
+		Promise: state.Promise{Start: s.Start, Since: s.Since, Due: s.Due}, PricedAt: s.PricedAt, OvertakenByGPUs: s.Passed, TimeAsHead: s.Leading, Wait: state.WaitState{Obstacle: state.Obstacle{Code: s.Code, By: s.For}},
 	}
 	pending.SetShape(sh)
-	pending.OrgLeaderSince = s.LeadsOrganization
-	if pending.LeadsOrganization() {
-		e.state.Queue.OrgLeaders = append(e.state.Queue.OrgLeaders, pending)
+	pending.OrgHeadSince = s.LeadsOrganization
+	if pending.IsOrgHead() {
+		e.state.Queue.OrgHeads = append(e.state.Queue.OrgHeads, pending)
 	}
 	e.state.Queue.Add(pending)
 	if s.Code == client.WaitFairShare {
-		pending.Subqueue.Wait.Lost = true
-		pending.Subqueue.Class.Wait.Lost = true
+		pending.Subqueue.TenantReason.LostToOtherTenant = true
+		pending.Subqueue.Class.SharedReason.LostToOtherTenant = true
 	}
 	return nil
 }
@@ -287,7 +287,7 @@ func (rs *restorer) restorePlans() error {
 		}
 		plan := &state.Plan{
 			Owner: p.Owner, Resizes: p.Resizes, Phase: state.Phase(p.Phase), Loan: p.Loan, Target: &placement.Result{Members: p.Place, Size: p.Size.size(rs.e.state.Cluster), GPU: p.GPU, Warm: p.Warm, End: p.End},
-			Holds: at, Made: p.Made, By: p.By, Tenant: rs.e.state.Ledger.Account(p.Tenant), More: p.More,
+			Holds: at, CreatedAt: p.Made, GraceEnd: p.By, Tenant: rs.e.state.Ledger.Account(p.Tenant), AddedGPUs: p.More,
 		}
 		for _, v := range p.Victims {
 			if v < 0 || v >= len(rs.running) {
@@ -342,7 +342,7 @@ func (rs *restorer) restoreReservations() error {
 		}
 		rs.e.state.Calendar.Add(c)
 		if pending != nil && pending.Plan == nil {
-			c.Idle = c.Free()
+			c.Idle = c.FreeGPUs()
 			pending.Reservation = c
 			rs.e.state.Queue.Reserved = append(rs.e.state.Queue.Reserved, pending)
 		}

@@ -271,7 +271,7 @@ func copyState(e *Engine, waiting iter.Seq[*state.Pending]) Snapshot {
 		s.Runs = append(s.Runs, b.run(r))
 	}
 	for _, t := range e.state.Tiers {
-		s.Tiers = append(s.Tiers, TierState{Name: t.Name, Credit: t.Credit, BlockedFor: int64(t.BlockedFor), First: queuedID(t.Leader), Kept: queuedID(t.Kept), Peaks: slices.Clone(t.Peaks)})
+		s.Tiers = append(s.Tiers, TierState{Name: t.Name, Credit: t.Credit, BlockedFor: int64(t.BlockedFor), First: queuedID(t.Head), Kept: queuedID(t.StickyHead), Peaks: slices.Clone(t.Peaks)})
 	}
 	for _, name := range slices.Sorted(maps.Keys(e.state.Ledger.Accounts())) {
 		s.Tenants = append(s.Tenants, TenantState{name, e.state.Ledger.Accounts()[name].Past, e.state.Ledger.Accounts()[name].Debt()})
@@ -326,7 +326,7 @@ func (b *snapshotBuilder) pendingGang(pending *state.Pending) WaiterState {
 	return WaiterState{
 		Gang: pending.Gang, Estimate: pending.Estimate, Shape: b.shape(pending.Shape), Code: pending.Wait.Code, For: pending.Wait.By,
 		ReviewedAt: pending.ReviewedAt, Draining: pending.Draining, Displaced: pending.Displaced, ExpectedStart: pending.ExpectedStart, Arrived: pending.Arrived,
-		Start: pending.Promise.Start, Since: pending.Promise.Since, Due: pending.Promise.Due, PricedAt: pending.PricedAt, Passed: pending.Passed, Leading: pending.Leading, LeadsOrganization: pending.OrgLeaderSince,
+		Start: pending.Promise.Start, Since: pending.Promise.Since, Due: pending.Promise.Due, PricedAt: pending.PricedAt, Passed: pending.OvertakenByGPUs, Leading: pending.TimeAsHead, LeadsOrganization: pending.OrgHeadSince,
 	}
 }
 
@@ -335,7 +335,7 @@ func (b *snapshotBuilder) run(r *state.Run) RunState {
 		ID: r.ID, Seq: r.Seq, Attempt: r.Attempt, Newest: b.e.state.Runs.ByID[r.ID] == r, Spec: r.Spec, Shape: b.shape(r.Shape), Place: r.Place, Size: sizeState(r.Size),
 		GPU: r.GPU, Began: r.Began, Ready: r.Ready, Done: r.Done, Rate: r.Rate, Saved: r.Saved, TellsSaves: r.ReportsSaves,
 		Estimate: r.Estimate, End: r.End, Cold: r.Cold, Passing: r.Backfilled,
-		Unconfirmed: r.Unconfirmed, Slice: r.Slice, Lost: r.Lost, SaveCost: r.SaveCost, Paced: r.Paced,
+		Unconfirmed: r.Unconfirmed, Slice: r.Slice, Lost: r.Lost, SaveCost: r.SaveCost, Paced: r.EstimateFromProgress,
 		UnsavedAfter: r.UnsavedAfter, Handover: r.Handover, Loan: r.Loan, Displaced: r.Displaced, Disfavor: r.Disfavor,
 		UploadTime: r.UploadTime, Download: r.Download,
 	}
@@ -367,7 +367,7 @@ func (b *snapshotBuilder) seat(at Seat, s *state.Seat) SeatState {
 func (b *snapshotBuilder) plan(p *state.Plan) PlanState {
 	out := PlanState{
 		Owner: p.Owner, Resizes: p.Resizes, Place: p.Target.Members, Size: sizeState(p.Target.Size), GPU: p.Target.GPU, Warm: p.Target.Warm, End: p.Target.End,
-		Phase: int(p.Phase), Loan: p.Loan, Made: p.Made, By: p.By, Tenant: p.Tenant.Name, More: p.More,
+		Phase: int(p.Phase), Loan: p.Loan, Made: p.CreatedAt, By: p.GraceEnd, Tenant: p.Tenant.Name, More: p.AddedGPUs,
 	}
 	if pending := b.e.state.Queue.ByID[p.Owner]; pending != nil {
 		out.Begun = pending.Plan == p

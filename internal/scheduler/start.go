@@ -36,8 +36,8 @@ func (e *Engine) completePlans() {
 		case p.Vacated() && p.HasResources() && !admit.AwaitsQuota(p):
 			e.state.Plans.Remove(p, pending)
 			started := e.start(pending, p.Target, p.Phase, p.LoanAt(e.state.Now))
-			started.Handover = e.state.Now.Sub(cmp.Or(p.Made, e.state.Now))
-			protect.Reprotect(started)
+			started.Handover = e.state.Now.Sub(cmp.Or(p.CreatedAt, e.state.Now))
+			protect.UpdateProtection(started)
 		case pending.Plan == nil:
 			pending.SetPlan(p)
 		}
@@ -48,7 +48,7 @@ func (e *Engine) completePlans() {
 // that is not nil, and otherwise the run r.
 func (e *Engine) planIsViable(p *state.Plan, pending *state.Pending, r *state.Run) bool {
 	size := p.Target.Size
-	leaving := pending == nil || slices.ContainsFunc(p.Victims, func(v *state.Run) bool { return v.Held > 0 })
+	leaving := pending == nil || slices.ContainsFunc(p.Victims, func(v *state.Run) bool { return v.HeldSeats > 0 })
 	if pending == nil {
 		pending = r.Requeued(e.state.Now)
 	} else if pending.Plan == nil { // The gang was requeued, so it may now avoid a failed node or have fewer sizes.
@@ -81,8 +81,8 @@ func (e *Engine) callOff(p *state.Plan) {
 		}
 		if pending != nil {
 			// The victim has been paused since the plan was made.
-			v.Ready = v.Ready.Add(e.state.Now.Sub(cmp.Or(p.Made, p.By.Add(-protect.Grace(pending.Tier)))))
-			protect.Reprotect(v)
+			v.Ready = v.Ready.Add(e.state.Now.Sub(cmp.Or(p.CreatedAt, p.GraceEnd.Add(-protect.Grace(pending.Tier)))))
+			protect.UpdateProtection(v)
 		}
 		e.resume(v)
 	}
@@ -114,14 +114,14 @@ func (e *Engine) start(pending *state.Pending, placed *placement.Result, phase s
 	r.Began = e.state.Now
 	r.Ready = e.state.Now.Add(pending.Startup(holds, e.state.Now))
 	r.Unconfirmed = true
-	r.Slice = entitlement.Of(e.state).Grant(pending, placed.Size.GPUs(), phase)
+	r.Slice = entitlement.Of(e.state).GrantSlice(pending, placed.Size.GPUs(), phase)
 	r.End = r.ExpectedEnd()
 	e.preloader.Restart()
 	e.preloader.RecordDemand(pending.Shape, &placed.Size, len(holds), 0)
 	lane := pending.Shape.Lane
 	warm := 0
 	rankings := e.preloader.Rankings(pending.Shape.Lane, holds)
-	if pending.Spec.ReuseScope() == gang.ReuseNever && e.state.Models.KeepsWarm() {
+	if pending.Spec.ReuseScope() == gang.ReuseNever && e.state.Models.PricesLoads() {
 		lane = "" // The gang's lanes close when it ends, so they do not stay warm.
 	}
 	for i, h := range holds {
@@ -134,15 +134,15 @@ func (e *Engine) start(pending *state.Pending, placed *placement.Result, phase s
 		}
 		e.state.Runs.Occupy(Seat{ID: pending.ID, Attempt: pending.Attempt, Member: i}, r, preemption.Holding{Node: n, GPUs: h.GPUs, Need: pending.Spec.MemberNeed}, r.End)
 	}
-	r.Cold = warm < len(holds) && e.state.Models.KeepsWarm() && pending.Shape.Load > e.state.Config.Opening
-	protect.Protect(r)
+	r.Cold = warm < len(holds) && e.state.Models.PricesLoads() && pending.Shape.Load > e.state.Config.Opening
+	protect.SetProtection(r)
 	e.state.Runs.Add(r)
 	reserve.PutOnLoan(e.state, r, l)
 	admit.RecordPeak(e.state, pending)
 	e.state.Queue.Remove(pending)
 	e.state.Step.Started = append(e.state.Step.Started, r)
 	e.state.Cache.Invalidate(state.UntilAllocation)
-	e.state.Emit(Start{ID: pending.ID, Attempt: pending.Attempt, Placement: placed.Members, GPUs: placed.Size.GPUs(), Warm: warm, Done: pending.Done, Owed: phase == state.ByMinShare || entitlement.Of(e.state).Owed(r), Rankings: rankings})
+	e.state.Emit(Start{ID: pending.ID, Attempt: pending.Attempt, Placement: placed.Members, GPUs: placed.Size.GPUs(), Warm: warm, Done: pending.Done, Owed: phase == state.ByMinShare || entitlement.Of(e.state).IsEntitled(r), Rankings: rankings})
 	return r
 }
 
@@ -150,7 +150,7 @@ func (e *Engine) start(pending *state.Pending, placed *placement.Result, phase s
 func (e *Engine) inherit(pending *state.Pending, last *state.Run) {
 	pending.UploadTime = cmp.Or(pending.UploadTime, last.UploadTime)
 	pending.Lost = protect.LostBy(last, pending.Gang, e.state.Now)
-	if pending.Lost > 0 && !last.Paced { // The gang lost work, so its checkpoint understates how long it ran.
+	if pending.Lost > 0 && !last.EstimateFromProgress { // The gang lost work, so its checkpoint understates how long it ran.
 		pending.Estimate = max(last.Estimate, contract.EstimateOf(pending.Spec, last.Progress(e.state.Now)))
 		pending.SetShape(pending.Shape)
 	}

@@ -23,7 +23,7 @@ func (ev CheckpointSet) apply(e *Engine) error {
 		pending.Home = ev.Home
 		pending.Upload = ev.Upload
 		pending.Done = ev.Done
-		pending.Estimate = contract.Outlasting(pending.Estimate, pending.Done)
+		pending.Estimate = contract.ExtendPast(pending.Estimate, pending.Done)
 	})
 	e.state.Step.LostCapacity = e.state.Step.LostCapacity || ev.Upload != UploadDone
 	return nil

@@ -43,7 +43,7 @@ type Backlog struct {
 // also omits gangs over a quota, unless they are the first of their group.
 func (e *Engine) Backlogs(ids []gang.ID) []*Backlog {
 	var out []*Backlog
-	groups := make(map[*state.Class]*Backlog)
+	groups := make(map[*state.ShapeClass]*Backlog)
 	requested := fairshare.Grants{}
 	for _, id := range ids {
 		pending := e.state.Queue.ByID[id]
@@ -51,7 +51,7 @@ func (e *Engine) Backlogs(ids []gang.ID) []*Backlog {
 			continue
 		}
 		b := groups[pending.Subqueue.Class]
-		gpus := contract.Smallest(pending.Spec)
+		gpus := contract.FewestGPUs(pending.Spec)
 		if requested.Allowed(pending.Tenant, gpus) < gpus && b != nil {
 			continue
 		}
@@ -69,7 +69,7 @@ func (e *Engine) Backlogs(ids []gang.ID) []*Backlog {
 			b.Reserved = start
 		}
 	}
-	slices.SortStableFunc(out, func(a, b *Backlog) int { return cmp.Compare(a.tier.Rank, b.tier.Rank) })
+	slices.SortStableFunc(out, func(a, b *Backlog) int { return cmp.Compare(a.tier.Index, b.tier.Index) })
 	return out
 }
 
@@ -141,7 +141,7 @@ func (b *Backlog) releases(e *Engine, now time.Time) map[*cluster.Node][]gpuRele
 	out := make(map[*cluster.Node][]gpuRelease)
 	for _, r := range e.state.Runs.ByEnd {
 		freeIn := max(0, r.End.Sub(now))
-		if !e.state.Config.Policy.NoPreemption && b.tier.Outranks(r) && !entitlement.Of(e.state).Owed(r) && !r.Spec.Pinned {
+		if !e.state.Config.Policy.NoPreemption && b.tier.Outranks(r) && !entitlement.Of(e.state).IsEntitled(r) && !r.Spec.Pinned {
 			// The extra second makes a free node the better choice.
 			freeIn = min(freeIn, max(0, e.state.TimeAt(protect.ProtectedUntil(r, b.tier, r.Shape.Lane == b.shape.Lane)).Sub(now))+protect.Grace(b.tier)+time.Second)
 		}

@@ -49,23 +49,23 @@ func (e *Engine) NextCoarse(skip time.Duration) (at time.Time, ok bool) {
 			next.Add(state.StartOf(pending.Reservation, e.state.Now))
 		}
 	}
-	for _, pending := range e.state.Queue.OrgLeaders {
+	for _, pending := range e.state.Queue.OrgHeads {
 		if pending.Shape.LoadMatters {
 			next.Add(place.WarmWaitDeadline(pending))
 		}
 	}
 	for _, t := range e.state.Tiers {
-		if e.state.Capped && slices.ContainsFunc(t.Lines, func(l *state.Line) bool { return l.Tenant.Capped() }) {
-			protect.AddProtections(&next, e.state, t, len(e.state.Config.Organizations) > 0, nil)
+		if e.state.HasQuotas && slices.ContainsFunc(t.TenantLines, func(l *state.TenantLine) bool { return l.Tenant.Capped() }) {
+			protect.AddProtectionEnds(&next, e.state, t, len(e.state.Config.Organizations) > 0, nil)
 		}
-		if t.Leader.Queued() {
+		if t.Head.Queued() {
 			next.Add(order.EntitledAt(entitlement.Of(e.state), t))
-			for _, l := range t.Lines {
+			for _, l := range t.TenantLines {
 				next.Add(order.UrgentAt(l.Deadlines, e.state.Now))
 			}
-			reclaims := slices.ContainsFunc(t.Lines, func(l *state.Line) bool { return entitlement.Of(e.state).Guarantees(l.Tenant, t, 1) })
-			protect.AddProtections(&next, e.state, t, reclaims, nil)
-			place.AddLanes(&next, e.state, t)
+			reclaims := slices.ContainsFunc(t.TenantLines, func(l *state.TenantLine) bool { return entitlement.Of(e.state).Guarantees(l.Tenant, t, 1) })
+			protect.AddProtectionEnds(&next, e.state, t, reclaims, nil)
+			place.AddEvictionTimes(&next, e.state, t)
 		}
 	}
 	return next.At, !next.At.IsZero()

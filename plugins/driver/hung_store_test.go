@@ -30,7 +30,7 @@ func TestHungStore_LaneClosesAndUploadsItsLogLater(t *testing.T) {
 	l.awaitReport("the Closed report", isClosed)
 	l.wait(c.ID)
 	l.destroy(c.ID)
-	if !spool.Pending(l.stateDir) {
+	if !spool.HasPendingUploads(l.stateDir) {
 		t.Fatal("no upload is pending")
 	}
 

@@ -28,7 +28,7 @@ func (l *lab) drainSpool() {
 		defer close(stopped)
 		uploader.Serve(ctx)
 	}()
-	eventually(l.t, "the spool is empty", func() bool { return !spool.Pending(l.stateDir) })
+	eventually(l.t, "the spool is empty", func() bool { return !spool.HasPendingUploads(l.stateDir) })
 	stop()
 	<-stopped
 }

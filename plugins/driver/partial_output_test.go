@@ -38,7 +38,7 @@ func TestPartialOutput_OutlivesItsLane(t *testing.T) {
 			}
 			l.destroy(c.ID)
 			l.must(os.RemoveAll(c.AllocDir))
-			if !spool.Pending(l.stateDir) {
+			if !spool.HasPendingUploads(l.stateDir) {
 				t.Error("no upload is pending")
 			}
 			l.requireOutput("sea-1", deliverytest.Files{"model": "weights"})
@@ -58,6 +58,6 @@ func TestPartialOutput_IsUploadedAfterAReboot(t *testing.T) {
 	go l.driver.Fingerprint(t.Context(), func(plugin.Fingerprint) {})
 	eventually(t, "the partial output is uploaded", func() bool {
 		_, err := os.Stat(filepath.Join(l.blobDir, gang.ResultPrefix("sea-1"), "partial/1-0.json"))
-		return err == nil && !spool.Pending(l.stateDir)
+		return err == nil && !spool.HasPendingUploads(l.stateDir)
 	})
 }

@@ -12,7 +12,7 @@ type Agent struct {
 	Name string
 	// CheckFailing means that the agent's Consul health check fails. ShouldRespond means that the check passes, and
 	// that this is another agent of this installation.
-	Silent, Expected bool
+	CheckFailing, ShouldRespond bool
 	Health
 }
 
@@ -23,8 +23,8 @@ type Health struct {
 	ClockAhead time.Duration
 	Leading    bool
 	// UnreadyReason is the reason why the agent could not take over as leader, or empty.
-	Unready string
-	Failing Failing
+	UnreadyReason string
+	Failing       Failing
 }
 
 // Failing marks the background tasks that are failing although the agent is ready.
@@ -38,13 +38,13 @@ func (f Facts) agentFindings() (out []client.Finding) {
 			out = append(out, client.Finding{Where: a.Name, Problem: problem, Advice: remedy})
 		}
 		switch {
-		case a.Unready != "" && f.Consul.Leader != "" && !f.Consul.Idle: // without a leader, no agent is ready
-			add(fmt.Sprintf("the agent could not take over from %s, and answers %q", f.Consul.Leader, a.Unready),
+		case a.UnreadyReason != "" && f.Consul.Leader != "" && !f.Consul.LeaderIdle: // without a leader, no agent is ready
+			add(fmt.Sprintf("the agent could not take over from %s, and answers %q", f.Consul.Leader, a.UnreadyReason),
 				"wait a minute if it has just started; if it finds no leader, it is cut off from Consul: "+consulRemedy)
-		case a.Silent:
+		case a.CheckFailing:
 			add("the agent's Consul health check is failing", fmt.Sprintf("read the agent's log for the cause, or start it if it is not running; "+
 				"if it was decommissioned, run `consul services deregister -id gangd:%s` on its host, and again with gangd-link:%[1]s", a.Name))
-		case a.Err != nil && a.Expected:
+		case a.Err != nil && a.ShouldRespond:
 			add(fmt.Sprintf("the agent is healthy in Consul's catalog, but does not answer: %v", a.Err), "check that it runs, and that the other agents reach its http.advertise address")
 		}
 		if a.Failing.Election {

@@ -32,10 +32,10 @@ type Facts struct {
 	IsLeader bool
 	// Lanes are the lanes that existed, in the same state, before and after Nomad's jobs were listed. KnownLanes is
 	// the set of all lanes that existed afterwards.
-	Lanes     []gang.Lane
-	Known     map[gang.LaneID]bool
-	Nodes     []client.NodeStatus
-	Ownership Ownership
+	Lanes      []gang.Lane
+	KnownLanes map[gang.LaneID]bool
+	Nodes      []client.NodeStatus
+	Ownership  Ownership
 	// Conditions are the ongoing problems that the leader reports.
 	Conditions []ganginfo.Condition
 }
@@ -47,9 +47,9 @@ type Consul struct {
 	ElectionErr error
 	// Leader is the agent that holds the lock, or empty. LeaderIdle means that the holder of the lock is not acting
 	// as the leader.
-	Leader string
-	Idle   bool
-	Agents []Agent
+	Leader     string
+	LeaderIdle bool
+	Agents     []Agent
 	// Configs holds the configuration status of each live agent, keyed by the agent's name.
 	Configs map[string]ConfigStatus
 	// Damaged lists the corrupt records that the next leader will set aside.
@@ -79,9 +79,9 @@ type Node struct {
 	Name  string
 	Ready bool
 	// DriverProblem is the reason why the task driver cannot run lanes on the node, or empty.
-	Driver string
-	GPUs   int
-	Meta   map[string]string
+	DriverProblem string
+	GPUs          int
+	Meta          map[string]string
 	// Attributes are the node attributes from Nomad's fingerprint.
 	Attributes map[string]string
 	// DuplicateGroups are device groups of other plugins that offer the same GPUs.

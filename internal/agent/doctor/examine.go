@@ -58,7 +58,7 @@ func (f Facts) consulFindings() (out []client.Finding) {
 	if f.Consul.Leader == "" {
 		add("no leader", "start an agent with `gangd agent`; if one is running, check its log for leader election errors")
 	}
-	if f.Consul.Idle {
+	if f.Consul.LeaderIdle {
 		add(fmt.Sprintf("%s holds the leader lock but is not serving as leader", f.Consul.Leader), "wait a few seconds in case a failover is in progress; "+
 			"otherwise a previous agent process still holds the lock: the agent's log names the Consul session to destroy")
 	}
@@ -94,8 +94,8 @@ func (f Facts) nomadFindings() (out []client.Finding) {
 		if !n.Ready {
 			continue // Facts.nodeFindings reports the unready nodes that matter
 		}
-		if n.Driver != "" {
-			add(n.Name, "the gang task driver is unavailable: "+n.Driver, "install gangd-driver in the client's plugin_dir, add a plugin block and restart Nomad; see the Nomad log for details")
+		if n.DriverProblem != "" {
+			add(n.Name, "the gang task driver is unavailable: "+n.DriverProblem, "install gangd-driver in the client's plugin_dir, add a plugin block and restart Nomad; see the Nomad log for details")
 		}
 		if n.GPUs == 0 {
 			add(n.Name, "Nomad reports no GPUs that gangd can use", `install gangd-device in the client's plugin_dir, add a plugin block and keep grouping = "gpu", or "shared" on Nomad 1.6.2 or later`)

@@ -21,7 +21,7 @@ func healthyFacts() Facts {
 			Jobs:  map[gang.LaneID]string{"a": "gangd.ddim.n.a"},
 		},
 		Blob:  Blob{URL: "file:///blobs"},
-		Lanes: []gang.Lane{{ID: "a", State: gang.LaneBusy, Job: "gangd.ddim.n.a"}}, Known: map[gang.LaneID]bool{"a": true},
+		Lanes: []gang.Lane{{ID: "a", State: gang.LaneBusy, Job: "gangd.ddim.n.a"}}, KnownLanes: map[gang.LaneID]bool{"a": true},
 		Nodes: []client.NodeStatus{{Name: "n", State: client.NodeReady, Plugin: "1.2", ClockAheadMillis: 300, GPUs: []client.GPUStatus{{Healthy: true}}}},
 	}
 }
@@ -33,15 +33,15 @@ func TestExamine_ReportsEachProblem(t *testing.T) {
 		"consul: gangd-0 cannot use Consul: connection refused": func(f *Facts) { f.Consul.Err = broken },
 		"consul: leader election is unavailable: 403":           func(f *Facts) { f.Consul.ElectionErr = errors.New("403") },
 		"consul: no leader":                              func(f *Facts) { f.Consul.Leader = "" },
-		"consul: gangd-0 holds the leader lock":          func(f *Facts) { f.Consul.Idle = true },
-		"gangd-2: the agent's Consul health check":       func(f *Facts) { f.Consul.Agents = []Agent{{Name: "gangd-2", Silent: true}} },
+		"consul: gangd-0 holds the leader lock":          func(f *Facts) { f.Consul.LeaderIdle = true },
+		"gangd-2: the agent's Consul health check":       func(f *Facts) { f.Consul.Agents = []Agent{{Name: "gangd-2", CheckFailing: true}} },
 		"consul: record gangs/x is corrupt: it is empty": func(f *Facts) { f.Consul.Damaged = []Damage{{"gangs/x", "it is empty", "delete it"}} },
 		"nomad: connection refused":                      func(f *Facts) { f.Nomad = Nomad{Err: broken} },
 		"nomad: Nomad lets batch jobs preempt":           func(f *Facts) { f.Nomad.Warnings = []string{"Nomad lets batch jobs preempt: run `it`"} },
 		"nomad: gangs are waiting for template ddim":     func(f *Facts) { f.Nomad.Templates = map[string]error{"ddim": errors.New("Nomad has no job")} },
 		"nomad: model wan":                               func(f *Facts) { f.Nomad.Models = map[string]error{"wan": errors.New("Nomad has no job")} },
 		"nomad: no nodes":                                func(f *Facts) { f.Nomad.Nodes = nil },
-		"n: the gang task driver is unavailable: absent": func(f *Facts) { f.Nomad.Nodes[0].Driver = "absent" },
+		"n: the gang task driver is unavailable: absent": func(f *Facts) { f.Nomad.Nodes[0].DriverProblem = "absent" },
 		"n: Nomad reports no GPU":                        func(f *Facts) { f.Nomad.Nodes[0].GPUs = 0 },
 		"n: incomplete topology metadata: gangd_leaf":    func(f *Facts) { f.Nomad.Nodes[0].Meta = nil },
 		"nomad: job gangd.ddim.n.b":                      func(f *Facts) { f.Nomad.Jobs["b"] = "gangd.ddim.n.b" },
@@ -61,7 +61,7 @@ func TestExamine_ReportsEachProblem(t *testing.T) {
 			f.Consul.Agents = []Agent{{Name: "gangd-1", Health: Health{ClockAhead: time.Hour}}, {Name: "gangd-2", Health: Health{ClockAhead: time.Second}}}
 		},
 		"gangd-1: the agent is healthy in Consul's catalog, but does not answer": func(f *Facts) {
-			f.Consul.Agents = []Agent{{Name: "gangd-1", Expected: true, Health: Health{Err: broken}}, {Name: "stopped", Health: Health{Err: broken}}}
+			f.Consul.Agents = []Agent{{Name: "gangd-1", ShouldRespond: true, Health: Health{Err: broken}}, {Name: "stopped", Health: Health{Err: broken}}}
 		},
 		"n: its clock is 1m0s behind": func(f *Facts) { f.Nodes[0].ClockAheadMillis = -60_000 },
 		"n: GPU 0 is unhealthy: ECC":  func(f *Facts) { f.Nodes[0].GPUs[0] = client.GPUStatus{Reason: "ECC"} },
@@ -83,7 +83,7 @@ func TestExamine_ReportsEachProblem(t *testing.T) {
 func TestExamine_ReportsNoStraysWithoutALeader(t *testing.T) {
 	f := healthyFacts()
 	f.IsLeader = false
-	f.Known = nil
+	f.KnownLanes = nil
 	f.Lanes = nil
 	if got := Examine(f); slices.ContainsFunc(got, func(one client.Finding) bool { return one.Job != "" }) {
 		t.Errorf("findings = %+v, want none about a job", got)

@@ -20,7 +20,7 @@ type Ownership struct {
 func (f Facts) UnrecordedLanes() []gang.LaneID {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(f.Nomad.Jobs)), func(lane gang.LaneID) bool {
 		_, orphan := f.Ownership.Orphans[lane]
-		return f.Known[lane] || !orphan && lane.Installation() != f.Ownership.Installation
+		return f.KnownLanes[lane] || !orphan && lane.Installation() != f.Ownership.Installation
 	})
 }
 

@@ -9,8 +9,8 @@ import (
 
 func TestStrays_PurgesOnlyOwnJobs(t *testing.T) {
 	f := Facts{
-		Known:     map[gang.LaneID]bool{"aaaaaa-0": true},
-		Ownership: Ownership{Installation: "aaaaaa", Orphans: map[gang.LaneID]gang.ID{"aaaaaa-1": "g", "disowned": "g"}},
+		KnownLanes: map[gang.LaneID]bool{"aaaaaa-0": true},
+		Ownership:  Ownership{Installation: "aaaaaa", Orphans: map[gang.LaneID]gang.ID{"aaaaaa-1": "g", "disowned": "g"}},
 		Nomad: Nomad{Jobs: map[gang.LaneID]string{
 			"aaaaaa-0": "recorded", "aaaaaa-1": "orphan", "aaaaaa-2": "stray", "bbbbbb-0": "foreign", "disowned": "outdated", "released": "unstamped",
 		}},

@@ -15,7 +15,7 @@ type Access struct {
 	Authenticated bool
 	Policy        policy.Rules
 	// TierPreempts maps each tier to whether it preempts other tiers.
-	Tiers map[string]bool
+	TierPreempts map[string]bool
 	// VideoTemplates are the templates of the video service's models.
 	VideoTemplates []string
 }
@@ -36,13 +36,13 @@ func (a Access) Warnings() (out []client.Finding) {
 			fmt.Sprintf("may submit gangs of the video template %q, which are neither moderated nor billed, unless the token has the scope videos", name),
 			"set templates in tenant_defaults")
 	}
-	for _, name := range slices.Sorted(maps.Keys(a.Tiers)) {
+	for _, name := range slices.Sorted(maps.Keys(a.TierPreempts)) {
 		uses := func(t policy.Tenant) bool { return canSubmit(t) && t.Tiers.Allows(name) }
 		var unset []string
 		if a.Policy.Tiers[name].MaxRun == 0 {
 			unset = append(unset, "max_run")
 		}
-		if a.Policy.Tiers[name].MaxGPUs == 0 && a.Tiers[name] {
+		if a.Policy.Tiers[name].MaxGPUs == 0 && a.TierPreempts[name] {
 			unset = append(unset, "max_gpus")
 		}
 		if len(unset) > 0 {

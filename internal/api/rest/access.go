@@ -17,30 +17,32 @@ const (
 	Operators
 	// TenantsOrSignedURL routes are open to tenants and operators, and to any request with a signed URL. The handler
 	// checks the signature.
-	Linked
+	TenantsOrSignedURL
 	// Viewers routes are open to viewers and operators. ViewersAndTenants routes are also open to tenants, for their
 	// own gangs. Both levels are for GET routes that return no tenant content, such as logs, results or prompts.
 	Viewers
-	Readers
+	ViewersAndTenants
 	// VideoTenants and VideoViewersAndTenants admit the same roles as Tenants and ViewersAndTenants. They require the
 	// videos scope instead of the gangs scope.
 	VideoTenants
-	VideoReaders
+	VideoViewersAndTenants
 	// TenantsOfAnyScope routes are open to tenants and operators, whatever their token's scope. They serve both gangs
 	// and videos, so their handlers check the scope for each object. For error messages, they count as a part of the
 	// video API.
 	TenantsOfAnyScope
 	// ViewersAndTenantsOfAnyScope routes are open to viewers, tenants and operators, whatever their token's scope.
 	// They describe only the caller.
-	ReadersOfAnyScope
+	ViewersAndTenantsOfAnyScope
 )
 
 // IgnoresScope reports whether a token of any scope may use the route.
-func (a Access) IgnoresScope() bool { return a == TenantsOfAnyScope || a == ReadersOfAnyScope }
+func (a Access) IgnoresScope() bool {
+	return a == TenantsOfAnyScope || a == ViewersAndTenantsOfAnyScope
+}
 
 // Scope returns the API that a route belongs to: gangs or videos.
 func (a Access) Scope() auth.Scope {
-	if a == VideoTenants || a == VideoReaders || a == Linked || a == TenantsOfAnyScope {
+	if a == VideoTenants || a == VideoViewersAndTenants || a == TenantsOrSignedURL || a == TenantsOfAnyScope {
 		return auth.ScopeVideos
 	}
 	return auth.ScopeGangs
@@ -52,9 +54,9 @@ func (a Access) Allows(role auth.Role) bool {
 	case auth.Operator:
 		return a != 0
 	case auth.Viewer:
-		return a == Public || a == Viewers || a == Readers || a == VideoReaders || a == ReadersOfAnyScope
+		return a == Public || a == Viewers || a == ViewersAndTenants || a == VideoViewersAndTenants || a == ViewersAndTenantsOfAnyScope
 	case auth.Tenant:
-		return a == Public || a == Tenants || a == Linked || a == Readers || a == VideoTenants || a == VideoReaders || a.IgnoresScope()
+		return a == Public || a == Tenants || a == TenantsOrSignedURL || a == ViewersAndTenants || a == VideoTenants || a == VideoViewersAndTenants || a.IgnoresScope()
 	}
 	return a == Public
 }
@@ -62,11 +64,11 @@ func (a Access) Allows(role auth.Role) bool {
 // RequiredToken describes the token that the route needs, for error messages.
 func (a Access) RequiredToken() string {
 	switch a {
-	case Tenants, VideoTenants, TenantsOfAnyScope, Linked:
+	case Tenants, VideoTenants, TenantsOfAnyScope, TenantsOrSignedURL:
 		return "tenant or operator"
 	case Viewers:
 		return "viewer or operator"
-	case Readers, VideoReaders, ReadersOfAnyScope:
+	case ViewersAndTenants, VideoViewersAndTenants, ViewersAndTenantsOfAnyScope:
 		return "tenant, viewer or operator"
 	}
 	return "operator"

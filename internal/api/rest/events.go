@@ -12,7 +12,7 @@ import (
 // Streams holds the settings and state that all of a server's event streams share.
 type Streams struct {
 	// PingInterval is the time between keep-alive comments.
-	Ping time.Duration
+	PingInterval time.Duration
 	// Closing is closed at shutdown, to end the streams. Shutdown would otherwise wait for them.
 	Closing chan struct{}
 	// Count is the number of open streams.

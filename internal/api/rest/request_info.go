@@ -12,7 +12,7 @@ import (
 type RequestInfo struct {
 	Caller auth.Token
 	// BySignedURL is set if a signed URL admitted the request. Caller then has the operator's role, for that file only.
-	ByLink bool
+	BySignedURL bool
 	// Scope is the API that the route belongs to.
 	Scope auth.Scope
 	// BaseURL is the scheme and host by which the client reached the first agent.
@@ -20,7 +20,7 @@ type RequestInfo struct {
 	// AllowedOrigin is set if CORS opens the route to the page that sent the request.
 	AllowedOrigin bool
 	// ChangedIDs lists the objects that the request created or changed, for the audit log.
-	Touched []string
+	ChangedIDs []string
 	// Forwarded is set if this agent forwarded the request. The leader then serves and audits it.
 	Forwarded bool
 	// Exec is set for a request to run a command or forward a port, which is audited although its method is GET.
@@ -29,7 +29,9 @@ type RequestInfo struct {
 
 // IsOperator reports whether the caller is an operator, and so may see the causes of failures. A request that a
 // signed URL admitted does not count.
-func (info *RequestInfo) IsOperator() bool { return info.Caller.Role == auth.Operator && !info.ByLink }
+func (info *RequestInfo) IsOperator() bool {
+	return info.Caller.Role == auth.Operator && !info.BySignedURL
+}
 
 type infoKey struct{}
 

@@ -98,7 +98,7 @@ var errSignedURL = &rest.Problem{Status: http.StatusForbidden, Code: client.Code
 
 // checkSignedURL verifies a request's signature, if it has one, and reports whether the URL has expired.
 func (s *API) checkSignedURL(r *http.Request, variant string) (urlExpired bool, err error) {
-	if !IsLink(r) {
+	if !IsSignedURL(r) {
 		return false, nil
 	}
 	q := r.URL.Query()

@@ -32,7 +32,7 @@ func (s *API) streamVideoEvents(w http.ResponseWriter, r *http.Request) error {
 	if err := out.Open(); err != nil {
 		return nil // the client has disconnected
 	}
-	ping := time.NewTicker(s.events.Ping)
+	ping := time.NewTicker(s.events.PingInterval)
 	defer ping.Stop()
 	var last sentVideo
 	for {

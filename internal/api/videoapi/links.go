@@ -27,7 +27,7 @@ const (
 )
 
 // IsSignedURL reports whether a request comes with a signature instead of a token.
-func IsLink(r *http.Request) bool {
+func IsSignedURL(r *http.Request) bool {
 	return strings.HasSuffix(r.URL.Path, "/content") && r.URL.Query().Has("signature")
 }
 

@@ -74,7 +74,7 @@ func (s *API) create(w http.ResponseWriter, r *http.Request, sub video.Submissio
 		w.Header().Set("X-Ratelimit-Remaining-Requests", strconv.Itoa(a.Left))
 		w.Header().Set("X-Ratelimit-Reset-Requests", a.Reset.String())
 	}
-	rest.InfoOf(r).Touched = append(rest.InfoOf(r).Touched, string(v.ID))
+	rest.InfoOf(r).ChangedIDs = append(rest.InfoOf(r).ChangedIDs, string(v.ID))
 	w.Header().Set("Location", "/v1/videos/"+string(v.ID))
 	view := s.videoView(r, &v, s.waitOf(r, &v))
 	view.IgnoredFields = ignored

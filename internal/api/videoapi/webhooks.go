@@ -90,7 +90,7 @@ func (s *WebhookAPI) putWebhook(w http.ResponseWriter, r *http.Request, e video.
 	if err := s.webhooks.Register(r.Context(), e); err != nil {
 		return videoProblem(err)
 	}
-	rest.InfoOf(r).Touched = append(rest.InfoOf(r).Touched, e.ID)
+	rest.InfoOf(r).ChangedIDs = append(rest.InfoOf(r).ChangedIDs, e.ID)
 	out := webhookView(&e)
 	out.Secret = e.Secrets[0]
 	w.Header().Set("Cache-Control", "no-store")

@@ -200,7 +200,7 @@ func printReplayResult(t *terminal.Terminal, e *scheduler.Engine, r *replay.Read
 	switch {
 	case log.last.N == 0:
 		fmt.Fprintf(t.Out, "\nThis is the initial snapshot recorded by gangd %s; no events were replayed.\n", r.Head.Version)
-	case r.Head.Earlier():
+	case r.Head.HasEarlierRules():
 		fmt.Fprintf(t.Out, "\nReplayed %d events up to %s, following the %d decisions that gangd %s recorded under earlier scheduling rules (revision %d, now %d).\n",
 			log.last.N, log.last.At.UTC().Format(replayTimeLayout), log.decisions, r.Head.Version, r.Head.Revision, replay.Revision)
 		showDivergence(t, r.Divergence, log)

@@ -94,7 +94,7 @@ func (r *Reclaims) hasSpotNotice(members gang.Placement) bool {
 // checkpoint. Its program may then be what crashes them.
 func mayCrashNodes(g *gangs.Gang, startupStep int) bool {
 	crashes := 0
-	saved := g.Newest()
+	saved := g.NewestCheckpoint()
 	for _, a := range g.Attempts() {
 		if a.Failure == string(failure.NodeReclaimed) && !a.Noticed && (saved == nil || saved.Attempt <= a.N || saved.Step == startupStep) {
 			crashes++

@@ -131,7 +131,7 @@ const nothingWritten = "no rank has written a new file to GANGD_CHECKPOINT_DIR"
 // SIGTERM without saving.
 func (g *tracked) ignoredSIGTERM() bool {
 	requested := g.handlersReady || g.Spec().CheckpointOptions().StopSignal != ""
-	return g.Newest() != nil && !requested && g.saving.waitingFor() == nothingWritten
+	return g.NewestCheckpoint() != nil && !requested && g.saving.waitingFor() == nothingWritten
 }
 
 // unsettledReason returns why the members' reports cannot be evaluated yet, or "".
@@ -212,7 +212,7 @@ func (m *Manager) releaseWhenQuiet(g *tracked) {
 	s.doneAt = m.step.Now()
 	s.saved.Evidence = evidenceOf(b.verdict)
 	b.local = s.isLast && g.savesLocally() && !g.needsNewerThan(&s.saved)
-	if g.completeStep == 0 && g.Newest() == nil {
+	if g.completeStep == 0 && g.NewestCheckpoint() == nil {
 		b.urgentQuiet = 0 // only the gang's first save needs this wait, so it is no part of the cost of later saves
 	}
 	g.completeStep = s.step
@@ -266,10 +266,10 @@ func (g *tracked) updateVerdict() {
 			step.Postpone(&b.quietFrom, status.settledAt.Add(-status.Evidence.Settle))
 		}
 	}
-	b.verdict = new(saves.Judge(reports, g.occasion(), g.Newest() != nil))
+	b.verdict = new(saves.Judge(reports, g.occasion(), g.NewestCheckpoint() != nil))
 	b.urgentQuiet = b.verdict.Quiet
 	if b.urgentQuiet > 0 {
-		b.urgentQuiet = saves.Judge(reports, saves.Urgent, g.Newest() != nil).Quiet
+		b.urgentQuiet = saves.Judge(reports, saves.Urgent, g.NewestCheckpoint() != nil).Quiet
 	}
 }
 

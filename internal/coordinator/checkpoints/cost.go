@@ -51,7 +51,7 @@ func (m *Manager) measureUpload(g *tracked, s *saving) {
 }
 
 // Report reports a running attempt's newest checkpoint, if any, to the engine, with the expected cost of the next one.
-func (m *Manager) Report(g *gangs.Gang) { m.reportCheckpoint(g, g.Newest()) }
+func (m *Manager) Report(g *gangs.Gang) { m.reportCheckpoint(g, g.NewestCheckpoint()) }
 
 func (m *Manager) reportCheckpoint(g *gangs.Gang, s *gang.Saved) {
 	if s == nil || !g.CanSave() || s.FromGang != "" || s.Attempt == g.Attempt() && s.Step == m.StartupStep(g) {
@@ -67,5 +67,5 @@ func (m *Manager) reportCheckpoint(g *gangs.Gang, s *gang.Saved) {
 // because its measured cost is only a rough estimate. It may have a finished save to collect, or may respond to
 // SIGTERM. The grace period limits the wait.
 func (m *Manager) WorthSaving(g *gangs.Gang, stop scheduler.Stop) bool {
-	return stop.Mode == scheduler.Graceful || g.Plain() && g.SaveCost()+g.UploadTime() > 0 || m.track(g).selfSaving()
+	return stop.Mode == scheduler.Graceful || g.IsPlainProgram() && g.SaveCost()+g.UploadTime() > 0 || m.track(g).selfSaving()
 }

@@ -91,7 +91,7 @@ func (m *Manager) SaveAndStop(target *gangs.Gang, stop scheduler.Stop) {
 // saveLast orders the attempt's last checkpoint, and reports whether one is ordered. It does not repeat the order to
 // a runner, because a second order would discard the upload in progress.
 func (m *Manager) saveLast(g *tracked) bool {
-	return !g.Plain() && g.saving != nil && g.saving.isLast || m.save(g, true)
+	return !g.IsPlainProgram() && g.saving != nil && g.saving.isLast || m.save(g, true)
 }
 
 // endGrace stops an attempt whose last checkpoint is committed, or whose grace period has expired.
@@ -136,7 +136,7 @@ func (m *Manager) CancelStop(target *gangs.Gang) {
 func (m *Manager) releaseRanks(g *tracked) {
 	if s := g.saving; s != nil && s.isLast {
 		s.isLast = false
-		if g.Plain() { // a plain program's ranks never wait
+		if g.IsPlainProgram() { // a plain program's ranks never wait
 			return
 		}
 		for _, l := range g.Lanes() {
@@ -186,7 +186,7 @@ func (m *Manager) GPUFailed(target *gangs.Gang, l *lanes.Lane, why string) {
 	switch {
 	case g.grace.is(graceGPUFailed): // another GPU failed first
 	case m.Uploading(target) && g.State() == gang.Running:
-		g.grace = &grace{kind: graceGPUFailed, deadline: m.step.Now().Add(LastSave), failedLane: l, why: why}
+		g.grace = &grace{kind: graceGPUFailed, deadline: m.step.Now().Add(GPUFailureGrace), failedLane: l, why: why}
 	default:
 		m.stopper.Fail(target, failure.GPUFailed, why, l)
 	}
@@ -211,7 +211,7 @@ const (
 func (m *Manager) SaveAtMaxRun(target *gangs.Gang) bool {
 	g := m.track(target)
 	switch {
-	case !g.CanSave() || !g.Plain() && !g.Spec().KeepsCheckpoints():
+	case !g.CanSave() || !g.IsPlainProgram() && !g.Spec().KeepsCheckpoints():
 		return false
 	case g.mustStop() && !g.grace.requested() || g.grace.is(graceGPUFailed): // the last save has already begun, and keeps its deadline
 		g.grace.kind = graceMaxRun

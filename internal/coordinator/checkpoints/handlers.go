@@ -38,7 +38,7 @@ func (b *saveBarrier) canSignal() bool {
 // complete without that member. It reports whether they have ended.
 func (m *Manager) suspendForFinishedMember(g *tracked) bool {
 	member := slices.IndexFunc(g.Lanes(), g.ProgramEnded)
-	if member < 0 || !g.Plain() {
+	if member < 0 || !g.IsPlainProgram() {
 		return false
 	}
 	if !slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool { return !g.ProgramEnded(l) }) {

@@ -34,7 +34,7 @@ type Queue interface {
 // savesLocally reports whether the attempt's last save may be a local save. It may not if a node is about to go away,
 // or the gang is about to end.
 func (g *tracked) savesLocally() bool {
-	if !g.Plain() || !g.grace.is(graceDeadline) && !g.grace.is(gracePatient) && !g.grace.is(graceStraggler) {
+	if !g.IsPlainProgram() || !g.grace.is(graceDeadline) && !g.grace.is(gracePatient) && !g.grace.is(graceStraggler) {
 		return false
 	}
 	if cause := g.grace.stop.Cause; cause.Evacuates() || cause == CauseShutdown {
@@ -180,7 +180,7 @@ func (m *Manager) CommitUploads() {
 				m.abandonLocalSave(g, save, "its upload did not end in time")
 			} else if u.needsLookup(m.step.Now()) {
 				u.lookingUp = true
-				m.step.Act(msg.CommitLocal{Gang: id, Saved: save.Saved, Members: len(save.Nodes), Fence: m.fence, Keep: g.Kept()})
+				m.step.Act(msg.CommitLocal{Gang: id, Saved: save.Saved, Members: len(save.Nodes), Fence: m.fence, Keep: g.CheckpointsToKeep()})
 			}
 		}
 	}

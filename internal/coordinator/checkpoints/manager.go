@@ -141,7 +141,7 @@ func (m *Manager) Restored(g *gangs.Gang) {
 	if len(g.LocalSaves()) > 0 {
 		m.uploading[g.ID()] = m.track(g)
 	}
-	if g.Saves() && g.State().Placed() || g.Unlisted() != 0 && g.NeedsCheckpoints() {
+	if g.HasCheckpointData() && g.State().Placed() || g.Unlisted() != 0 && g.NeedsCheckpoints() {
 		m.listCheckpoints(m.track(g))
 	}
 	m.deleteUnneeded(g)
@@ -149,7 +149,7 @@ func (m *Manager) Restored(g *gangs.Gang) {
 
 // RunsPlainProgram schedules the checkpoints of an attempt whose ranks report no steps.
 func (m *Manager) RunsPlainProgram(target *gangs.Gang) {
-	if g := m.track(target); !g.Plain() {
+	if g := m.track(target); !g.IsPlainProgram() {
 		m.gangs.RunsPlainProgram(target)
 		g.saveAt = m.step.Now().Add(g.saveEvery())
 		g.passiveAt = m.step.Now().Add(firstPollDelay)

@@ -65,7 +65,9 @@ func (b *saveBarrier) dormant(now time.Time) bool {
 }
 
 // selfSaving reports whether the program is known to save on its own schedule.
-func (g *tracked) selfSaving() bool { return g.Newest() != nil && g.Newest().Unrequested }
+func (g *tracked) selfSaving() bool {
+	return g.NewestCheckpoint() != nil && g.NewestCheckpoint().Unrequested
+}
 
 // recordOwnSave records a save that the program made on its own schedule. The checkpoint gets the time of that save
 // instead of the current time, because it does not include later work.
@@ -82,7 +84,7 @@ func (m *Manager) recordOwnSave(g *tracked, at time.Time) {
 // schedulePassive schedules the next passive checkpoint at the time earliest, if the checkpoint that has ended was
 // unrequested. It does nothing if the gang sets an interval and already has a checkpoint.
 func (g *tracked) schedulePassive(ended *saving, earliest time.Time) {
-	if ended.barrier.unrequested() && (g.Spec().Checkpoint.Every == 0 || g.Newest() == nil) {
+	if ended.barrier.unrequested() && (g.Spec().Checkpoint.Every == 0 || g.NewestCheckpoint() == nil) {
 		g.passiveAt = earliest
 	}
 }
@@ -96,7 +98,7 @@ func (m *Manager) awaitOwnSave(g *tracked) bool {
 		return false
 	}
 	overdue := g.StopRequested() || g.RanFor(m.step.Now()) >= firstSaveWithin
-	if overdue && g.Newest() == nil && g.CheckpointError() == "" {
+	if overdue && g.NewestCheckpoint() == nil && g.CheckpointError() == "" {
 		m.gangs.CheckpointFailed(g.Gang, "%sthe program must save to GANGD_CHECKPOINT_DIR%s", noCheckpointYet, b.missingHandlerHint())
 	}
 	switch {

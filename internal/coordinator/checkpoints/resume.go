@@ -75,7 +75,7 @@ func (m *Manager) RetryListings() {
 
 // ResumeWaitReason returns why a launching attempt does not know its checkpoint yet, or "". failing is true if the
 // latest listing has failed.
-func (m *Manager) Awaited(target *gangs.Gang) (why string, failing bool) {
+func (m *Manager) ResumeWaitReason(target *gangs.Gang) (why string, failing bool) {
 	switch g := m.byGang[target]; {
 	case g == nil || !g.awaitsCheckpoint():
 		return "", false
@@ -155,7 +155,7 @@ func (m *Manager) SavedVerified(in msg.SavedVerified) *gangs.Gang {
 // an unusable checkpoint from the record.
 func (m *Manager) recordFallback(g *gangs.Gang, from gang.Saved, why string) string {
 	next := "restarting from the beginning"
-	if previous := g.Newest(); previous != nil {
+	if previous := g.NewestCheckpoint(); previous != nil {
 		next = fmt.Sprintf("resuming from step %d", previous.Step)
 	} else if g.ResumeFrom() != "" {
 		next = "and " + NoFreshStart

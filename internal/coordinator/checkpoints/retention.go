@@ -16,7 +16,7 @@ const deleteBackoff = time.Minute
 // retain period has passed. Package lifetime then deletes them.
 func (m *Manager) GangEnded(target *gangs.Gang) {
 	g := m.track(target)
-	if !g.Saves() {
+	if !g.HasCheckpointData() {
 		return
 	}
 	if g.State() == gang.Succeeded || !g.NeedsCheckpoints() {
@@ -31,7 +31,7 @@ func (m *Manager) GangEnded(target *gangs.Gang) {
 
 // deleteUnneeded deletes the checkpoints that a gang does not keep after its end.
 func (m *Manager) deleteUnneeded(g *gangs.Gang) {
-	if g.Saves() && !g.NeedsCheckpoints() {
+	if g.HasCheckpointData() && !g.NeedsCheckpoints() {
 		m.deleteCheckpoints(g.ID())
 	}
 }

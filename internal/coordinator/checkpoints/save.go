@@ -21,7 +21,7 @@ const (
 	// apply to a save that a signal requested.
 	savePauseFactor = 4
 	// GPUFailureGrace limits the wait for a checkpoint that was being uploaded when a GPU failed.
-	LastSave = time.Second
+	GPUFailureGrace = time.Second
 	// saveBackoff is the delay before retrying a failed save.
 	saveBackoff = 5 * time.Second
 	// plainInterval is the default checkpoint interval of a plain program, until its cost of saving is known.
@@ -76,7 +76,7 @@ func (m *Manager) save(g *tracked, isLast bool) bool {
 		step: step, isLast: isLast, began: m.step.Now(), shards: make([][]msg.Shard, len(g.Lanes())),
 		deadline: m.step.Now().Add(time.Duration(step-g.FastestStep())*g.StepTime() + g.Spec().StallTimeout()),
 	}
-	if g.Plain() {
+	if g.IsPlainProgram() {
 		m.gangs.CountSave(g.Gang, step)
 		g.passiveAt = time.Time{}
 		g.saving.barrier = &saveBarrier{
@@ -97,7 +97,7 @@ func (g *tracked) saveEvery() time.Duration {
 	if g.Spec().Checkpoint == nil {
 		return 0
 	}
-	if !g.Plain() {
+	if !g.IsPlainProgram() {
 		return g.Spec().Checkpoint.Every
 	}
 	every := cmp.Or(g.Spec().Checkpoint.Every, gang.SaveInterval(g.WriteTime()))
@@ -110,8 +110,8 @@ func (g *tracked) saveEvery() time.Duration {
 // stepAhead returns the first step that no rank will have completed when a save order arrives, but at most the last
 // step. It returns 0 before the first step report, and after the last step.
 func (g *tracked) stepAhead(now time.Time) int {
-	if g.Plain() {
-		if s := g.Newest(); s != nil { // a new leader may have found a newer checkpoint since the attempt was restored
+	if g.IsPlainProgram() {
+		if s := g.NewestCheckpoint(); s != nil { // a new leader may have found a newer checkpoint since the attempt was restored
 			return max(g.FastestStep(), s.Step) + 1
 		}
 		return g.FastestStep() + 1
@@ -198,7 +198,7 @@ func (m *Manager) ResendSave(target *gangs.Gang, l *lanes.Lane) {
 func (m *Manager) retrySave(g *tracked) {
 	old := g.saving
 	patient := g.grace.is(gracePatient)
-	if g.Plain() { // an immediate retry would fail too
+	if g.IsPlainProgram() { // an immediate retry would fail too
 		g.saveAt = m.step.Now().Add(g.saveEvery())
 		g.saving = nil
 		m.Report(g.Gang) // correct the engine, which may already have been notified of this save
@@ -242,7 +242,7 @@ func (m *Manager) ShardsSaved(l *lanes.Lane, in msg.KeeperSaved) {
 	g.committing = append(g.committing[max(0, len(g.committing)-gang.MaxSaved+1):], s.saved)
 	m.step.Act(msg.CommitRun{
 		To: g.Lanes()[0].Keeper(), Run: in.Run, Fence: m.fence, Saved: s.saved, Model: in.Model,
-		Shards: slices.Concat(s.shards...), AddOwn: len(s.shards[0]) == 0, Keep: g.Kept(),
+		Shards: slices.Concat(s.shards...), AddOwn: len(s.shards[0]) == 0, Keep: g.CheckpointsToKeep(),
 	})
 }
 
@@ -291,7 +291,7 @@ func (m *Manager) saveSucceeded(g *tracked, s *saving) {
 }
 
 // EnforceDeadlines applies the deadline of the grace period and the stall timeout, and begins a checkpoint that is due.
-func (m *Manager) Deadlines(target *gangs.Gang) {
+func (m *Manager) EnforceDeadlines(target *gangs.Gang) {
 	g := m.byGang[target] // do not call track, which would wake the gang's timer
 	if g == nil {
 		g = m.track(target)

@@ -61,7 +61,7 @@ func (e *Estimator) Complete(spec *gang.Spec) *gang.Spec {
 // Loaded records a lane's load time. Call it once the lane has accepted a run, because only then is it known whether
 // the ranks speak the runner protocol. Without that protocol no weights stay loaded, so the time is ignored.
 func (e *Estimator) Loaded(g *gangs.Gang, took time.Duration) {
-	if took > 0 && !g.Plain() {
+	if took > 0 && !g.IsPlainProgram() {
 		e.observe(g, timings.Load, took)
 		e.reportLoad(timings.LoadClass(g.Spec()))
 	}
@@ -83,7 +83,7 @@ func (e *Estimator) Restored(g *gangs.Gang, stepTime time.Duration) {
 
 // Saved records the duration of a checkpoint, and the gang's step time.
 func (e *Estimator) Saved(g *gangs.Gang, took time.Duration) {
-	if g.Plain() {
+	if g.IsPlainProgram() {
 		return // the wait for a plain program's files does not predict an urgent save
 	}
 	e.observe(g, timings.Save, took)

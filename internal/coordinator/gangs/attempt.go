@@ -56,7 +56,7 @@ type attempt struct {
 // resumeFromNewest sets the next attempt to start from the newest checkpoint, and resets the reported progress to match.
 func (g *Gang) resumeFromNewest() {
 	g.progress = client.Progress{}
-	g.resumed = g.rec.Newest()
+	g.resumed = g.rec.NewestCheckpoint()
 	if g.resumed != nil {
 		g.progress.Step = g.resumed.Step
 		g.progress.Steps = g.resumed.Steps
@@ -204,7 +204,7 @@ func (t *Table) RecordAttempt(g *Gang, why string, culprit *lanes.Lane) {
 		a.Noticed = savedUntil.Noticed
 	}
 	savedUntil := a.Decided
-	if s := g.rec.Newest(); s != nil {
+	if s := g.rec.NewestCheckpoint(); s != nil {
 		a.SavedStep = s.Step
 		a.SavedOf = s.Steps
 		if s.Attempt == g.rec.Attempt {

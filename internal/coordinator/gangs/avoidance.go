@@ -34,7 +34,7 @@ func (q *Queue) updateNodePreferences(g *Gang) {
 		nodes = nodesToAvoid(g.rec.Members, g.rec.Attempt)
 	}
 	for _, node := range nodes {
-		q.gangs.edit(g).FailedOn(node, suspicion, q.step.Now())
+		q.gangs.edit(g).AddNodeFailure(node, suspicion, q.step.Now())
 	}
 	g.blamedNodes = nil
 	q.trackAvoidance(g)

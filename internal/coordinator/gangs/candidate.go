@@ -67,7 +67,7 @@ func (t *Table) Inherit(g, source *Gang) error {
 }
 
 // SetMemberShape sets the GPUs, CPU and memory of each member of a gang that is being accepted.
-func (t *Table) Shape(g *Gang, perNode int, need gang.Need) {
+func (t *Table) SetMemberShape(g *Gang, perNode int, need gang.Need) {
 	if t.requireCandidate(g) {
 		g.rec.PerNode = perNode
 		g.spec.GPUsPerNode = perNode

@@ -39,7 +39,7 @@ func (g *Gang) CanSave() bool { return g.spec.Checkpoint != nil && g.rec.State =
 
 // OwnCheckpoint returns the newest checkpoint if the current attempt has saved it, or nil.
 func (g *Gang) OwnCheckpoint() *gang.Saved {
-	if s := g.Newest(); s != nil && s.Attempt == g.rec.Attempt {
+	if s := g.NewestCheckpoint(); s != nil && s.Attempt == g.rec.Attempt {
 		return s
 	}
 	return nil

@@ -46,7 +46,7 @@ func (q *Queue) Fail(g *Gang, kind failure.Kind, why string, culprit *lanes.Lane
 		pause = max(pause, gang.Backoff(kind.Streak(g.rec.Attempts)+1))
 	case failure.HoldTemplate:
 		if q.templates.Hold(g.rec.Template, why) {
-			q.FollowTemplate(g.rec.Template)
+			q.ApplyTemplateHold(g.rec.Template)
 		}
 	case failure.Fail:
 		next = gang.Stopping
@@ -170,7 +170,7 @@ func (g *Gang) PreviousFailure() failure.Kind {
 func (t *Table) spendRetry(g *Gang, party gang.Party, startupStep int) {
 	r := t.edit(g)
 	step := 0
-	if s := r.Newest(); s != nil {
+	if s := r.NewestCheckpoint(); s != nil {
 		step = s.Step
 	}
 	managesOwnCheckpoints := g.plain && g.spec.Checkpoint == nil && r.State == gang.Running

@@ -60,7 +60,7 @@ func (g *Gang) queueOrder() uint64 { return cmp.Or(g.rec.Order, g.rec.Seq) }
 func (g *Gang) ForEngine() scheduler.Gang {
 	out := scheduler.Gang{
 		ID: g.rec.ID, Seq: g.queueOrder(), Attempt: g.rec.Attempt + 1, Spec: g.spec,
-		Submitted: time.UnixMilli(g.rec.Accepted).UTC(), Held: g.rec.Held, Accepted: true, Lost: g.rec.Lost(),
+		Submitted: time.UnixMilli(g.rec.Accepted).UTC(), Held: g.rec.Held, Accepted: true, Lost: g.rec.LongestLostRun(),
 	}
 	out.Avoid, out.Disfavor = g.rec.NodePreferences()
 	out.Home, out.Upload = g.checkpointLocation()
@@ -124,60 +124,60 @@ func (g *Gang) Cursor(o ganginfo.ListOrder, position int) ganginfo.Cursor {
 // Their results share memory with the gang, and must not be modified. That applies to the specification, to all
 // slices, and to the pointers in the result of Record.
 
-func (g *Gang) Accepted() int64               { return g.rec.Accepted }
-func (g *Gang) Array() *gang.ArrayElement     { return copyOf(g.rec.Array) }
-func (g *Gang) Artifact() *gang.Artifact      { return copyOf(g.rec.Artifact) }
-func (g *Gang) Attempt() int                  { return g.rec.Attempt }
-func (g *Gang) Attempts() []gang.Attempt      { return g.rec.Attempts }
-func (g *Gang) Avoid() []string               { return g.rec.Avoid }
-func (g *Gang) BadModel() bool                { return g.badModel }
-func (g *Gang) Blocked() bool                 { return g.rec.Blocked }
-func (g *Gang) CheckpointError() string       { return g.rec.CheckpointError }
-func (g *Gang) CheckpointWarning() string     { return g.rec.CheckpointWarning }
-func (g *Gang) EligibleSince() int64          { return g.rec.EligibleSince() }
-func (g *Gang) EndedAttempt() *gang.Attempt   { return copyOf(g.rec.EndedAttempt()) }
-func (g *Gang) Failure() failure.Kind         { return g.failure }
-func (g *Gang) Failures() int                 { return g.rec.Failures }
-func (g *Gang) FastestStep() int              { return g.fastestStep }
-func (g *Gang) Fence() gang.Fence             { return g.rec.Fence }
-func (g *Gang) GPUs() int                     { return g.rec.GPUs }
-func (g *Gang) Held() bool                    { return g.rec.Held }
-func (g *Gang) ID() gang.ID                   { return g.rec.ID }
-func (g *Gang) InEngine() bool                { return g.inEngine }
-func (g *Gang) Kept() []gang.Saved            { return g.rec.Kept() }
-func (g *Gang) Lanes() []*lanes.Lane          { return g.lanes }
-func (g *Gang) Members() gang.Placement       { return g.rec.Members }
-func (g *Gang) Newest() *gang.Saved           { return copyOf(g.rec.Newest()) }
-func (g *Gang) NotBefore() time.Time          { return g.notBefore }
-func (g *Gang) OperatorHold() bool            { return g.rec.OperatorHold }
-func (g *Gang) Owed() bool                    { return g.rec.Guaranteed }
-func (g *Gang) PerNode() int                  { return g.rec.PerNode }
-func (g *Gang) Plain() bool                   { return g.plain }
-func (g *Gang) Progress() client.Progress     { return g.progress }
-func (g *Gang) Publication() Publication      { return g.publication }
-func (g *Gang) ReadyBy() time.Time            { return g.readyBy }
-func (g *Gang) Record() gang.Record           { return g.rec }
-func (g *Gang) Resumed() *gang.Saved          { return copyOf(g.resumed) }
-func (g *Gang) RunBegan() time.Time           { return g.runBegan }
-func (g *Gang) RunMillis() int64              { return g.rec.RunMillis }
-func (g *Gang) Saved() []gang.Saved           { return g.rec.Saved }
-func (g *Gang) Saves() bool                   { return g.rec.HasCheckpointData }
-func (g *Gang) Seq() uint64                   { return g.rec.Seq }
-func (g *Gang) Size() int                     { return g.rec.Size() }
-func (g *Gang) Spec() *gang.Spec              { return g.spec }
-func (g *Gang) SpecLost() bool                { return g.specLost }
-func (g *Gang) State() gang.State             { return g.rec.State }
-func (g *Gang) StepTime() time.Duration       { return g.stepTime }
-func (g *Gang) SteppedAt() time.Time          { return g.steppedAt }
-func (g *Gang) StoreOutage() bool             { return g.storeOutage }
-func (g *Gang) Target() gang.State            { return g.rec.Target }
-func (g *Gang) Template() string              { return g.rec.Template }
-func (g *Gang) Tenant() string                { return g.rec.Tenant }
-func (g *Gang) Tier() string                  { return g.rec.Tier }
-func (g *Gang) Times() gang.Times             { return g.rec.Times }
-func (g *Gang) Unlisted() int                 { return g.rec.Unlisted }
-func (g *Gang) Utilization() gang.Utilization { return g.rec.Utilization }
-func (g *Gang) Why() string                   { return g.rec.Why }
+func (g *Gang) Accepted() int64                 { return g.rec.Accepted }
+func (g *Gang) Array() *gang.ArrayElement       { return copyOf(g.rec.Array) }
+func (g *Gang) Artifact() *gang.Artifact        { return copyOf(g.rec.Artifact) }
+func (g *Gang) Attempt() int                    { return g.rec.Attempt }
+func (g *Gang) Attempts() []gang.Attempt        { return g.rec.Attempts }
+func (g *Gang) AvoidedNodes() []string          { return g.rec.Avoid }
+func (g *Gang) BadModel() bool                  { return g.badModel }
+func (g *Gang) Blocked() bool                   { return g.rec.Blocked }
+func (g *Gang) CheckpointError() string         { return g.rec.CheckpointError }
+func (g *Gang) CheckpointWarning() string       { return g.rec.CheckpointWarning }
+func (g *Gang) EligibleSince() int64            { return g.rec.EligibleSince() }
+func (g *Gang) EndedAttempt() *gang.Attempt     { return copyOf(g.rec.EndedAttempt()) }
+func (g *Gang) Failure() failure.Kind           { return g.failure }
+func (g *Gang) Failures() int                   { return g.rec.Failures }
+func (g *Gang) FastestStep() int                { return g.fastestStep }
+func (g *Gang) Fence() gang.Fence               { return g.rec.Fence }
+func (g *Gang) GPUs() int                       { return g.rec.GPUs }
+func (g *Gang) Held() bool                      { return g.rec.Held }
+func (g *Gang) ID() gang.ID                     { return g.rec.ID }
+func (g *Gang) InEngine() bool                  { return g.inEngine }
+func (g *Gang) CheckpointsToKeep() []gang.Saved { return g.rec.CheckpointsToKeep() }
+func (g *Gang) Lanes() []*lanes.Lane            { return g.lanes }
+func (g *Gang) Members() gang.Placement         { return g.rec.Members }
+func (g *Gang) NewestCheckpoint() *gang.Saved   { return copyOf(g.rec.NewestCheckpoint()) }
+func (g *Gang) NotBefore() time.Time            { return g.notBefore }
+func (g *Gang) OperatorHold() bool              { return g.rec.OperatorHold }
+func (g *Gang) Guaranteed() bool                { return g.rec.Guaranteed }
+func (g *Gang) PerNode() int                    { return g.rec.PerNode }
+func (g *Gang) IsPlainProgram() bool            { return g.plain }
+func (g *Gang) Progress() client.Progress       { return g.progress }
+func (g *Gang) Publication() Publication        { return g.publication }
+func (g *Gang) ReadyBy() time.Time              { return g.readyBy }
+func (g *Gang) Record() gang.Record             { return g.rec }
+func (g *Gang) Resumed() *gang.Saved            { return copyOf(g.resumed) }
+func (g *Gang) RunBegan() time.Time             { return g.runBegan }
+func (g *Gang) RunMillis() int64                { return g.rec.RunMillis }
+func (g *Gang) Saved() []gang.Saved             { return g.rec.Saved }
+func (g *Gang) HasCheckpointData() bool         { return g.rec.HasCheckpointData }
+func (g *Gang) Seq() uint64                     { return g.rec.Seq }
+func (g *Gang) Size() int                       { return g.rec.Size() }
+func (g *Gang) Spec() *gang.Spec                { return g.spec }
+func (g *Gang) SpecLost() bool                  { return g.specLost }
+func (g *Gang) State() gang.State               { return g.rec.State }
+func (g *Gang) StepTime() time.Duration         { return g.stepTime }
+func (g *Gang) SteppedAt() time.Time            { return g.steppedAt }
+func (g *Gang) StoreOutage() bool               { return g.storeOutage }
+func (g *Gang) Target() gang.State              { return g.rec.Target }
+func (g *Gang) Template() string                { return g.rec.Template }
+func (g *Gang) Tenant() string                  { return g.rec.Tenant }
+func (g *Gang) Tier() string                    { return g.rec.Tier }
+func (g *Gang) Times() gang.Times               { return g.rec.Times }
+func (g *Gang) Unlisted() int                   { return g.rec.Unlisted }
+func (g *Gang) Utilization() gang.Utilization   { return g.rec.Utilization }
+func (g *Gang) Why() string                     { return g.rec.Why }
 
 func copyOf[T any](p *T) *T {
 	if p == nil {

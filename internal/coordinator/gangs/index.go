@@ -58,7 +58,7 @@ func (x *Index) IsDamaged(id gang.ID) bool {
 }
 
 // IsForeignLane reports whether r is a gang's current attempt, and the lane is not one of its members.
-func (x *Index) Foreign(l *lanes.Lane, r msg.Run) bool {
+func (x *Index) IsForeignLane(l *lanes.Lane, r msg.Run) bool {
 	g := x.OfRun(r)
 	return g != nil && len(g.rec.Members) > 0 && !slices.ContainsFunc(g.rec.Members, func(m gang.Member) bool { return m.Lane == l.ID() })
 }

@@ -76,7 +76,7 @@ func (g *Gang) checkpointLocation() ([]string, scheduler.Upload) {
 // recordHome records the nodes of an attempt that has ended. If the attempt has run, they keep copies of its
 // checkpoint directories.
 func (t *Table) recordHome(g *Gang) {
-	if s := g.rec.Newest(); s != nil && s.Evidence != "" && g.rec.Times.Started != 0 {
+	if s := g.rec.NewestCheckpoint(); s != nil && s.Evidence != "" && g.rec.Times.Started != 0 {
 		t.edit(g).Home = g.nodeIDs()
 	}
 }

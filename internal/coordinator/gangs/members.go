@@ -53,7 +53,7 @@ func (g *Gang) AllKeepersKnown() bool {
 
 // AwaitsDispatch reports whether the gang has a lane that is still waiting to be submitted to Nomad. It ignores a
 // queued lane that has an allocation, because the previous leader has already opened that lane.
-func (g *Gang) Paced() bool {
+func (g *Gang) AwaitsDispatch() bool {
 	return g.rec.State == gang.Launching && slices.ContainsFunc(g.lanes, func(l *lanes.Lane) bool { return l.Paced() && l.Stage() < lanes.Allocated })
 }
 

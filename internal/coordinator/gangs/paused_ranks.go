@@ -41,7 +41,7 @@ func (t *Table) DeductPause(g *Gang, laneGone bool) {
 	}
 	unreported := laneGone && g.spec.MaxRun > 0 || g.PastMaxRun(t.step.Now())
 	lastSeenRunning := max(g.rec.Times.Started, g.rec.Times.Resumed, g.rec.SeenRunning)
-	if saved := g.rec.Newest(); saved != nil {
+	if saved := g.rec.NewestCheckpoint(); saved != nil {
 		lastSeenRunning = max(lastSeenRunning, saved.At)
 	}
 	for _, l := range g.lanes {

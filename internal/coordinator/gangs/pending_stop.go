@@ -59,7 +59,7 @@ func (t *Table) recordUnsavedStop(g *Gang) {
 		return
 	}
 	lost := "its work"
-	if s := g.Newest(); s != nil {
+	if s := g.NewestCheckpoint(); s != nil {
 		lost = "its work since " + time.UnixMilli(s.At).UTC().Format(time.DateTime) + " UTC"
 	}
 	t.stopFailed(g, "it stopped without a last save, so no checkpoint has "+lost)

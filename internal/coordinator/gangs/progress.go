@@ -127,7 +127,7 @@ func (t *Table) ClaimFirstStep(g *Gang) (first bool) {
 // RunsPlainProgram records that the ranks report no steps. Saves count as steps instead, from the newest checkpoint on.
 func (t *Table) RunsPlainProgram(g *Gang) {
 	g.plain = true
-	if s := g.rec.Newest(); s != nil {
+	if s := g.rec.NewestCheckpoint(); s != nil {
 		g.fastestStep = s.Step
 	}
 }

@@ -218,7 +218,7 @@ func (q *Queue) Respecify(g *Gang, spec *gang.Spec) {
 
 // ApplyTemplateHold withdraws a template's queued gangs from the engine if the template is on hold, and otherwise
 // resubmits them.
-func (q *Queue) FollowTemplate(name string) {
+func (q *Queue) ApplyTemplateHold(name string) {
 	for _, g := range q.gangs.All() {
 		if g.rec.State != gang.Queued || g.rec.Template != name {
 			continue

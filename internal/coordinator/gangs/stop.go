@@ -92,7 +92,7 @@ func (t *Table) TearDownAfter(g *Gang, e msg.KeeperError) {
 }
 
 // MustKillRanks reports whether a stopped gang's ranks are killed and its lanes closed, without waiting for the ranks to stop.
-func (g *Gang) Kills() bool {
+func (g *Gang) MustKillRanks() bool {
 	return g.teardown == teardownKill || g.teardown != teardownYield && g.plain
 }
 

@@ -148,7 +148,7 @@ func (t *Table) Restore(rec *gang.Record, spec *gang.Spec) *Gang {
 	}
 	g.resumed = g.rec.NewestBefore(g.rec.Attempt)
 	if !g.rec.State.Placed() {
-		g.resumed = g.rec.Newest()
+		g.resumed = g.rec.NewestCheckpoint()
 	}
 	if g.rec.BackoffUntil > 0 {
 		g.notBefore = t.step.Now().Add(min(time.UnixMilli(g.rec.BackoffUntil).Sub(t.step.Now()), gang.Backoff(g.rec.Failures+2)))

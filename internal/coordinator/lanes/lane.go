@@ -152,7 +152,7 @@ func (l *Lane) WasAdmitted() bool { return l.rec.Admitted }
 func (l *Lane) AnyAllocation() string { return cmp.Or(l.rec.Allocation, l.placedAllocation) }
 
 // GPUIndexes converts UUIDs of the lane's GPUs to their indexes on the node.
-func (l *Lane) Indexes(uuids []string) []int {
+func (l *Lane) GPUIndexes(uuids []string) []int {
 	var out []int
 	for i, u := range l.rec.UUIDs {
 		if slices.Contains(uuids, u) {

@@ -63,7 +63,7 @@ func (p *Pool) SetRendezvous(l *Lane, openedFor *msg.StartRun) bool {
 }
 
 // AwaitsMemberZero reports whether the keeper is connected, and its admission waits for member 0's rendezvous address.
-func (l *Lane) AwaitsFirst() bool { return l.together.awaitsMemberZero && l.Connected() }
+func (l *Lane) AwaitsMemberZero() bool { return l.together.awaitsMemberZero && l.Connected() }
 
 // markPeersBroken marks the lanes that share a closing lane's model as broken, so that they close as soon as they have no gang.
 func (p *Pool) markPeersBroken(l *Lane) {

@@ -24,7 +24,7 @@ func TestFaultLog_IsBounded(t *testing.T) {
 }
 
 func TestMayHaveCapacity_WhenForeignUsageDrops(t *testing.T) {
-	v := View{ID: "n", Ready: true, Foreign: cluster.Room{CPUMHz: 500, MemoryMiB: 100}, HeldBy: map[string]string{"GPU-0": "web"}}
+	v := View{ID: "n", Ready: true, Foreign: cluster.Resources{CPUMHz: 500, MemoryMiB: 100}, HeldBy: map[string]string{"GPU-0": "web"}}
 	for _, c := range []struct {
 		name   string
 		change func(*View)

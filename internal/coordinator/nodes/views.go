@@ -26,7 +26,7 @@ type View struct {
 	Devices map[string]GPU
 	// Capacity is the node's resources for tasks, other than GPUs. Foreign is the part that other jobs hold. CoreMHz
 	// is the speed of one core. Each is 0 if unknown. HeldBy maps a GPU's UUID to the other job that holds it.
-	Capacity, Foreign cluster.Room
+	Capacity, Foreign cluster.Resources
 	CoreMHz           int
 	HeldBy            map[string]string
 	// Properties are the attributes that jobs' constraints can match. It is nil for a node without GPUs.

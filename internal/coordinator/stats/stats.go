@@ -76,7 +76,7 @@ func (s *Stats) Requeued(g *gangs.Gang) {
 		return
 	}
 	from := times.Started
-	if saved := g.Newest(); saved != nil {
+	if saved := g.NewestCheckpoint(); saved != nil {
 		from = max(from, times.Stepped, saved.At)
 	}
 	gpus := g.Members().GPUs()

@@ -24,7 +24,7 @@ func (v *Reader) Nodes(only ...string) []client.NodeStatus {
 			ID: n.ID, Name: n.Name, Domains: n.Domains, State: string(n.State), Why: n.Why,
 			Free: n.Free().Count(), HeartbeatAgeMillis: -1, Parking: parking[n.ID],
 		}
-		if n.Capacity != (cluster.Room{}) {
+		if n.Capacity != (cluster.Resources{}) {
 			s.Resources = &client.NodeResources{
 				Capacity:  client.Resources(n.Capacity),
 				OtherJobs: client.Resources(n.Foreign),

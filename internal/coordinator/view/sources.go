@@ -84,7 +84,7 @@ type Sources struct {
 		WaitReason(*gangs.Gang) ganginfo.WaitReason
 	}
 	Checkpoints interface {
-		Awaited(*gangs.Gang) (why string, failing bool)
+		ResumeWaitReason(*gangs.Gang) (why string, failing bool)
 	}
 	Telemetry interface {
 		Host(now time.Time, uuid string) *telemetry.Host

@@ -26,11 +26,11 @@ func (v *Reader) describeInto(g *gangs.Gang, full bool, explainer *scheduler.Exp
 	} else {
 		s.Attempts = nil
 	}
-	for _, id := range g.Avoid() {
+	for _, id := range g.AvoidedNodes() {
 		s.AvoidNames = append(s.AvoidNames, v.nodeName(g, id))
 	}
 	switch {
-	case g.Paced():
+	case g.AwaitsDispatch():
 		s.Reason = "waiting for Nomad to place other lanes (limits.lanes_opening)"
 	case g.State() == gang.Queued && !v.Deciding():
 		s.SetWait(&ganginfo.WaitReason{Code: client.WaitStarting, Detail: "the new leader is still reconciling cluster state"})
@@ -143,7 +143,7 @@ func (v *Reader) storeWaitDetail(g *gangs.Gang) string {
 	if g.State() == gang.Finishing && g.Publication().Cause != "" {
 		return "waiting to publish the result in the blob store: " + g.Publication().Cause
 	}
-	if why, failing := v.src.Checkpoints.Awaited(g); failing {
+	if why, failing := v.src.Checkpoints.ResumeWaitReason(g); failing {
 		return why
 	}
 	if l := g.WaitingForStore(); l != nil && v.src.Gangs.Active(g.Run()) != nil {

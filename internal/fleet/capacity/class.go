@@ -138,7 +138,7 @@ func (s Shape) slots(gpus int, need gang.Need) int {
 		}
 		return int(math.Ceil(float64(need*s.GPUs) / float64(have)))
 	}
-	return max(gpus, share(need.MemoryMiB, s.Room.MemoryMiB), share(need.CPUMHz+need.Cores*s.CoreMHz, s.Room.CPUMHz))
+	return max(gpus, share(need.MemoryMiB, s.Allocatable.MemoryMiB), share(need.CPUMHz+need.Cores*s.CoreMHz, s.Allocatable.CPUMHz))
 }
 
 // fits reports whether a machine of an offer can run a member of a class.

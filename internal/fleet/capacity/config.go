@@ -18,8 +18,8 @@ type Pool struct {
 	GPUs         int
 	GPU          string
 	GPUMemoryMiB int
-	// Room is a node's allocatable CPU and memory. Zero means no limit.
-	Room cluster.Room
+	// Allocatable is a node's allocatable CPU and memory. Zero means no limit.
+	Allocatable cluster.Resources
 	// DomainSize maps a topology level to the number of nodes that share one of its domains. If a level is absent,
 	// the whole pool is one domain at that level. Pools share no domains below the datacenter.
 	DomainSize map[string]int
@@ -36,7 +36,7 @@ type Pool struct {
 // NodeSpec describes the pool's node with the given zero-based index. levels are the topology levels, widest first.
 func (p *Pool) NodeSpec(levels []string, index int) cluster.Spec {
 	id := fmt.Sprintf("%s-%d", p.Name, index)
-	s := cluster.Spec{ID: id, Name: id, Domains: p.domains(levels, index), Capacity: p.Room, Schedulable: true, Spot: p.Spot}
+	s := cluster.Spec{ID: id, Name: id, Domains: p.domains(levels, index), Capacity: p.Allocatable, Schedulable: true, Spot: p.Spot}
 	for i := range p.GPUs {
 		s.GPUs = append(s.GPUs, cluster.GPU{Index: i, Model: p.GPU, MemoryMiB: p.GPUMemoryMiB, Healthy: true})
 	}

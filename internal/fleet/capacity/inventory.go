@@ -48,7 +48,7 @@ func newInventory(p Pool, s PoolState) *inventory {
 	if inv.Members == nil {
 		inv.Members = make(map[string]Member)
 	}
-	if shape := (Shape{GPUs: p.GPUs, GPU: p.GPU, GPUMemoryMiB: p.GPUMemoryMiB, Room: p.Room}); inv.Configured != shape || inv.Delivered.GPUs <= 0 {
+	if shape := (Shape{GPUs: p.GPUs, GPU: p.GPU, GPUMemoryMiB: p.GPUMemoryMiB, Allocatable: p.Allocatable}); inv.Configured != shape || inv.Delivered.GPUs <= 0 {
 		inv.Configured = shape
 		inv.Delivered = shape
 	}
@@ -56,7 +56,7 @@ func newInventory(p Pool, s PoolState) *inventory {
 }
 
 func shapeOf(n *cluster.Node) Shape {
-	return Shape{GPUs: len(n.GPUs), GPU: n.Model, GPUMemoryMiB: n.MemoryMiB, Room: n.Capacity, CoreMHz: n.CoreMHz}
+	return Shape{GPUs: len(n.GPUs), GPU: n.Model, GPUMemoryMiB: n.MemoryMiB, Allocatable: n.Capacity, CoreMHz: n.CoreMHz}
 }
 
 // committed returns the number of machines that the pool will have if every order arrives and no node is removed.
@@ -288,7 +288,7 @@ func (inv *inventory) learnBoot(now, ordered time.Time) {
 func (inv *inventory) bestShape(nodes []Node, c *cluster.Cluster) (best Shape) {
 	for _, n := range nodes {
 		if clusterNode := c.Node(n.ID); clusterNode != nil && inv.Members[n.ID].Stage == serving {
-			if s := shapeOf(clusterNode); cmp.Or(s.GPUs-best.GPUs, s.GPUMemoryMiB-best.GPUMemoryMiB, s.Room.MemoryMiB-best.Room.MemoryMiB) > 0 {
+			if s := shapeOf(clusterNode); cmp.Or(s.GPUs-best.GPUs, s.GPUMemoryMiB-best.GPUMemoryMiB, s.Allocatable.MemoryMiB-best.Allocatable.MemoryMiB) > 0 {
 				best = s
 			}
 		}

@@ -15,7 +15,7 @@ import (
 func TestPlanner_OrdersNodesForPendingGangs(t *testing.T) {
 	pool := onDemand()
 	pool.DomainSize = map[string]int{"leaf": 4}
-	pool.Room.MemoryMiB = 1000
+	pool.Allocatable.MemoryMiB = 1000
 	for name, c := range map[string]struct {
 		busy        time.Duration // how long the one existing node stays busy
 		count, gpus int

@@ -90,10 +90,10 @@ func (s Shape) shortOf(want Shape) string {
 		return fmt.Sprintf("nodes have %d x %s, not %d x %s", s.GPUs, s.GPU, want.GPUs, want.GPU)
 	case less(s.GPUMemoryMiB, want.GPUMemoryMiB):
 		return fmt.Sprintf("GPUs have %d MiB, not %d", s.GPUMemoryMiB, want.GPUMemoryMiB)
-	case less(s.Room.MemoryMiB, want.Room.MemoryMiB):
-		return fmt.Sprintf("nodes have %d MiB of memory, not %d", s.Room.MemoryMiB, want.Room.MemoryMiB)
-	case less(s.Room.CPUMHz, want.Room.CPUMHz):
-		return fmt.Sprintf("nodes have %d MHz of CPU, not %d", s.Room.CPUMHz, want.Room.CPUMHz)
+	case less(s.Allocatable.MemoryMiB, want.Allocatable.MemoryMiB):
+		return fmt.Sprintf("nodes have %d MiB of memory, not %d", s.Allocatable.MemoryMiB, want.Allocatable.MemoryMiB)
+	case less(s.Allocatable.CPUMHz, want.Allocatable.CPUMHz):
+		return fmt.Sprintf("nodes have %d MHz of CPU, not %d", s.Allocatable.CPUMHz, want.Allocatable.CPUMHz)
 	}
 	return ""
 }

@@ -39,11 +39,11 @@ type PoolState struct {
 
 // Shape is the hardware of a node.
 type Shape struct {
-	GPUs         int          `json:"gpus"`
-	GPU          string       `json:"gpu"`
-	GPUMemoryMiB int          `json:"gpu_memory_mib"`
-	Room         cluster.Room `json:"room,omitzero"`
-	CoreMHz      int          `json:"core_mhz,omitempty"`
+	GPUs         int               `json:"gpus"`
+	GPU          string            `json:"gpu"`
+	GPUMemoryMiB int               `json:"gpu_memory_mib"`
+	Allocatable  cluster.Resources `json:"room,omitzero"`
+	CoreMHz      int               `json:"core_mhz,omitempty"`
 }
 
 // Member is a registered node of a pool. It is unrelated to the members of a gang.

@@ -405,14 +405,14 @@ func TestThrottle(t *testing.T) {
 		{"throttle none gpu 3", nil},
 	} {
 		appendLines(t, path, tt.line)
-		if got, err := l.Throttle(uuid); err != nil || !slices.Equal(got, tt.want) {
+		if got, err := l.ThrottleReasons(uuid); err != nil || !slices.Equal(got, tt.want) {
 			t.Errorf("after %q: %v, %v; want %v", tt.line, got, err, tt.want)
 		}
 		if p := l.Probe(uuid); p != (Probe{NVLinks: 18}) {
 			t.Errorf("probe after %q = %+v, want no fault", tt.line, p)
 		}
 	}
-	if _, err := l.Throttle("GPU-none"); err == nil {
+	if _, err := l.ThrottleReasons("GPU-none"); err == nil {
 		t.Error("Throttle succeeded for an unknown GPU")
 	}
 }

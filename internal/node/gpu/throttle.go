@@ -17,10 +17,10 @@ var throttles = []struct {
 	{nvml.ClocksThrottleReasonSwThermalSlowdown, "software thermal slowdown"},
 }
 
-// Throttle returns the reasons why a GPU's clocks are currently throttled. They help to explain a slow rank, and are
+// ThrottleReasons returns the reasons why a GPU's clocks are currently throttled. They help to explain a slow rank, and are
 // not faults. The result is empty if the GPU runs normally or the driver does not report reasons. Throttle fails if
 // the GPU is unknown or lost, and has no timeout.
-func (l *Library) Throttle(uuid string) ([]string, error) {
+func (l *Library) ThrottleReasons(uuid string) ([]string, error) {
 	device, err := l.deviceOf(uuid)
 	if err != nil {
 		return nil, err

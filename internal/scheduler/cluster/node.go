@@ -82,9 +82,9 @@ type Spec struct {
 	GPUs    []GPU    `json:"gpus,omitempty"`
 	// Capacity is the node's CPU and memory for tasks. A value of 0 means unknown, and imposes no limit. CoreMHz is
 	// the speed of one core. Foreign is the CPU and memory held by tasks that belong to no gang.
-	Capacity Room `json:"capacity,omitzero"`
-	CoreMHz  int  `json:"core_mhz,omitempty"`
-	Foreign  Room `json:"foreign,omitzero"`
+	Capacity Resources `json:"capacity,omitzero"`
+	CoreMHz  int       `json:"core_mhz,omitempty"`
+	Foreign  Resources `json:"foreign,omitzero"`
 	// Schedulable is set if the node may take new members. State and Why are shown to operators. Why is empty for a
 	// schedulable node.
 	Schedulable bool      `json:"schedulable"`

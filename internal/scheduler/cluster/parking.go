@@ -49,7 +49,7 @@ func (r *RAM) Without(model string) *RAM {
 
 // CanSwitchTo reports whether a member of a model on these GPUs would switch the lane to that model, keeping the
 // lane's runner and host RAM.
-func (s *WarmSet) Switches(model string, gpus Mask) bool {
+func (s *WarmSet) CanSwitchTo(model string, gpus Mask) bool {
 	return s.RAM != nil && s.GPUs == gpus && model != "" && model != s.Model && gang.FamilyOfLaneKey(model) == gang.FamilyOfLaneKey(s.Model)
 }
 
@@ -62,11 +62,11 @@ func (s *WarmSet) checkRAM() error {
 		return fmt.Errorf("the lane on GPUs %v has %d parked models in %d slots", s.GPUs.Indexes(), len(r.Parked), r.Slots)
 	}
 	for i, m := range r.Parked {
-		if !s.Switches(m, s.GPUs) || m == r.Loading || slices.Contains(r.Parked[:i], m) {
+		if !s.CanSwitchTo(m, s.GPUs) || m == r.Loading || slices.Contains(r.Parked[:i], m) {
 			return fmt.Errorf("the lane of %q on GPUs %v cannot have %q parked", s.Model, s.GPUs.Indexes(), m)
 		}
 	}
-	if r.Loading != "" && (!s.Switches(r.Loading, s.GPUs) || len(r.Parked) == r.Slots) {
+	if r.Loading != "" && (!s.CanSwitchTo(r.Loading, s.GPUs) || len(r.Parked) == r.Slots) {
 		return fmt.Errorf("the lane of %q on GPUs %v cannot be loading %q", s.Model, s.GPUs.Indexes(), r.Loading)
 	}
 	return nil
@@ -100,7 +100,7 @@ func (n *Node) SetRAM(gpus Mask, r *RAM) {
 }
 
 // HasParking reports whether any usable lane can switch models.
-func (c *Cluster) Parks() bool { return c.lanes.parking > 0 }
+func (c *Cluster) HasParking() bool { return c.lanes.parking > 0 }
 
 // ParkedCopies counts the usable lanes of a pool's width that have its model parked.
 func (c *Cluster) ParkedCopies(p Pool) int { return c.lanes.parked[p].lanes }

@@ -3,25 +3,29 @@ package cluster
 import "github.com/gangd/gangd/internal/gang"
 
 // Resources is an amount of CPU and memory.
-type Room struct {
+type Resources struct {
 	CPUMHz    int `json:"cpu_mhz"`
 	MemoryMiB int `json:"memory_mib"`
 }
 
 // Plus returns the sum of r and o.
-func (r Room) Plus(o Room) Room { return Room{r.CPUMHz + o.CPUMHz, r.MemoryMiB + o.MemoryMiB} }
+func (r Resources) Plus(o Resources) Resources {
+	return Resources{r.CPUMHz + o.CPUMHz, r.MemoryMiB + o.MemoryMiB}
+}
 
 // Minus returns r less o.
-func (r Room) Minus(o Room) Room { return Room{r.CPUMHz - o.CPUMHz, r.MemoryMiB - o.MemoryMiB} }
+func (r Resources) Minus(o Resources) Resources {
+	return Resources{r.CPUMHz - o.CPUMHz, r.MemoryMiB - o.MemoryMiB}
+}
 
 // Cost converts a need to CPU and memory on this node, counting whole cores at the node's core speed.
-func (n *Node) Cost(need gang.Need) Room {
-	return Room{need.CPUMHz + need.Cores*n.CoreMHz, need.MemoryMiB}
+func (n *Node) Cost(need gang.Need) Resources {
+	return Resources{need.CPUMHz + need.Cores*n.CoreMHz, need.MemoryMiB}
 }
 
 // Remaining returns the node's available CPU and memory in a view. The result is negative if the node is
 // overcommitted, and meaningless if Capacity is unknown.
-func (n *Node) Remaining(v View) Room {
+func (n *Node) Remaining(v View) Resources {
 	left := n.Capacity
 	if v != Total {
 		left = left.Minus(n.Foreign)
@@ -34,7 +38,7 @@ func (n *Node) Remaining(v View) Room {
 
 // Accommodates reports whether needs fit into the available resources. A resource imposes no limit if the node's
 // capacity for it is unknown, or if none of it is needed.
-func (n *Node) Accommodates(available Room, needs gang.Need) bool {
+func (n *Node) Accommodates(available Resources, needs gang.Need) bool {
 	cost := n.Cost(needs)
 	return (n.Capacity.CPUMHz == 0 || cost.CPUMHz == 0 || cost.CPUMHz <= available.CPUMHz) &&
 		(n.Capacity.MemoryMiB == 0 || cost.MemoryMiB == 0 || cost.MemoryMiB <= available.MemoryMiB)

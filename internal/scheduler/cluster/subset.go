@@ -32,7 +32,7 @@ type Subset struct {
 func (s *Subset) Has(n *Node) bool { return s.excluded.word(n.index/64)>>(n.index%64)&1 == 0 }
 
 // ExcludedNodes counts the cluster's nodes that are not in the set.
-func (s *Subset) Excludes() int { return s.excludedCount }
+func (s *Subset) ExcludedNodes() int { return s.excludedCount }
 
 // String describes the nodes in the set.
 func (s *Subset) String() string {

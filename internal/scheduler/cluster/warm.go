@@ -59,7 +59,7 @@ func (n *Node) SetWarm(model string, gpus Mask, now int64) {
 		return
 	}
 	var ram *RAM
-	if l := n.Lane(gpus); l != nil && l.Switches(model, gpus) {
+	if l := n.Lane(gpus); l != nil && l.CanSwitchTo(model, gpus) {
 		ram = l.RAM.Without(model)
 	}
 	n.lanes.count(n, -1)

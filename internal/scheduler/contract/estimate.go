@@ -20,9 +20,9 @@ func (g Gang) Remaining() time.Duration { return EstimateOf(g.Spec, g.Done) - g.
 func EstimateOf(s *gang.Spec, done time.Duration) time.Duration {
 	estimate := StatedEstimate(s)
 	if done > estimate {
-		estimate = ByAge(s, estimate, done)
+		estimate = ExtendByAge(s, estimate, done)
 	}
-	return Outlasting(estimate, done)
+	return ExtendPast(estimate, done)
 }
 
 // StatedEstimate returns a gang's estimate, or else its max_run, or else the default.
@@ -32,18 +32,18 @@ func StatedEstimate(s *gang.Spec) time.Duration {
 
 // ExtendByAge extends the estimate of a gang that has run far beyond it. Run times are heavy-tailed, so such a gang
 // is expected to run for at least twice its progress in total. The extension stops at the gang's max_run.
-func ByAge(s *gang.Spec, estimate, done time.Duration) time.Duration {
+func ExtendByAge(s *gang.Spec, estimate, done time.Duration) time.Duration {
 	if done < max(MaxWait, Extended(StatedEstimate(s))) {
 		return estimate
 	}
-	return max(estimate, min(Outlasting(estimate, 2*min(done, MaxEstimate)), cmp.Or(s.MaxRun, MaxEstimate)))
+	return max(estimate, min(ExtendPast(estimate, 2*min(done, MaxEstimate)), cmp.Or(s.MaxRun, MaxEstimate)))
 }
 
 // Extended returns the estimate that replaces d after an overrun.
 func Extended(d time.Duration) time.Duration { return d + max(d/2, time.Second) }
 
 // ExtendPast extends an estimate until it exceeds done, the progress made.
-func Outlasting(estimate, done time.Duration) time.Duration {
+func ExtendPast(estimate, done time.Duration) time.Duration {
 	for estimate <= done && estimate < MaxEstimate {
 		estimate = Extended(estimate)
 	}

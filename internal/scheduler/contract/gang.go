@@ -85,8 +85,8 @@ func (s Seat) Compare(o Seat) int {
 	return cmp.Or(cmp.Compare(s.ID, o.ID), cmp.Compare(s.Attempt, o.Attempt), cmp.Compare(s.Member, o.Member))
 }
 
-// Smallest returns the fewest GPUs on which a gang can run.
-func Smallest(s *gang.Spec) int {
+// FewestGPUs returns the fewest GPUs on which a gang can run.
+func FewestGPUs(s *gang.Spec) int {
 	if len(s.Elastic) > 0 {
 		return s.Elastic[0].GPUs
 	}

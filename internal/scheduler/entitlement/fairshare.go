@@ -15,7 +15,7 @@ import (
 // once the current plans complete. FairGPUs holds each account's fair share of those GPUs.
 type standing struct {
 	fairshare.Contest
-	Fair map[*fairshare.Account]float64
+	FairGPUs map[*fairshare.Account]float64
 }
 
 type standingKey struct {
@@ -62,11 +62,11 @@ func measureStanding(e *state.Engine, t *state.Tier, gpu string) standing {
 // pendingRequests returns a contest that holds the GPUs that a tier's pending gangs request.
 func pendingRequests(e *state.Engine, t *state.Tier) fairshare.Contest {
 	contest := make(fairshare.Contest)
-	for _, c := range t.Classes {
+	for _, c := range t.ShapeClasses {
 		for _, q := range c.Subqueues {
-			if pending := q.All()[0]; q.GPUs > 0 && !c.Shape.Warmup && !e.Stuck(c.Shape) && pending.Tenant.Excess(pending.FewestGPUs()) == 0 {
+			if pending := q.All()[0]; q.RequestedGPUs > 0 && !c.Shape.Warmup && !e.Unrunnable(c.Shape) && pending.Tenant.Excess(pending.FewestGPUs()) == 0 {
 				charged := pending.Spec.GPUs + SurchargeOf(e, pending)
-				contest.Add(q.Tenant, fairshare.Stake{Requested: q.GPUs / pending.Spec.GPUs * charged, Width: charged})
+				contest.Add(q.Tenant, fairshare.Stake{Requested: q.RequestedGPUs / pending.Spec.GPUs * charged, Width: charged})
 			}
 		}
 	}
@@ -76,7 +76,9 @@ func pendingRequests(e *state.Engine, t *state.Tier) fairshare.Contest {
 // wantedModels lists the GPU models that a tier's pending gangs can use.
 func wantedModels(e *state.Engine, t *state.Tier) []string {
 	return slices.DeleteFunc(slices.Clone(e.Cluster.Models()), func(model string) bool {
-		return !slices.ContainsFunc(t.Classes, func(c *state.Class) bool { return c.GPUs > 0 && slices.Contains(e.UsableModels(c.Shape), model) })
+		return !slices.ContainsFunc(t.ShapeClasses, func(c *state.ShapeClass) bool {
+			return c.RequestedGPUs > 0 && slices.Contains(e.UsableModels(c.Shape), model)
+		})
 	})
 }
 
@@ -99,12 +101,12 @@ func SettleDebts(e *state.Engine, elapsed time.Duration) {
 	wanted := make([][]string, len(e.Tiers))
 	free := e.Cluster.GPUs(cluster.Free)
 	for _, t := range e.Tiers {
-		contests[t.Rank] = pendingRequests(e, t)
-		wanted[t.Rank] = wantedModels(e, t)
+		contests[t.Index] = pendingRequests(e, t)
+		wanted[t.Index] = wantedModels(e, t)
 	}
 	for _, r := range e.Runs.ByEnd {
 		free -= r.Surcharge()
-		if c := contests[r.Tier.Rank]; len(c) > 0 && slices.Contains(wanted[r.Tier.Rank], r.GPU) {
+		if c := contests[r.Tier.Index]; len(c) > 0 && slices.Contains(wanted[r.Tier.Index], r.GPU) {
 			charged := r.HeldGPUs() + r.Surcharge()
 			c.Add(r.Tenant, fairshare.Stake{Held: charged, Width: charged})
 		}

@@ -13,11 +13,11 @@ const floodShare = 0.25
 // tiers all started. An account is heavier if it has higher usage than the pending gang's account.
 func (rules Rules) flooded(pending *state.Pending) bool {
 	wanted := make(map[*fairshare.Account]int)
-	for _, higher := range rules.Engine.Tiers[:pending.Tier.Rank] {
+	for _, higher := range rules.Engine.Tiers[:pending.Tier.Index] {
 		var grants fairshare.Grants
-		for _, l := range higher.Lines {
-			if l.GPUs > 0 && l.Tenant.Heavier(pending.Tenant) {
-				wanted[l.Tenant.AccountAgainst(pending.Tenant)] += Demand(l, &grants)
+		for _, l := range higher.TenantLines {
+			if l.RequestedGPUs > 0 && l.Tenant.Heavier(pending.Tenant) {
+				wanted[l.Tenant.AccountAgainst(pending.Tenant)] += RequestedWithinQuota(l, &grants)
 			}
 		}
 	}
@@ -30,8 +30,8 @@ func (rules Rules) flooded(pending *state.Pending) bool {
 
 // RequestedWithinQuota returns the GPUs that one tenant's gangs in a tier request, limited by the quotas. Pass the
 // same grants for all of a tier's tenants, because several may count against one organization's quota.
-func Demand(l *state.Line, grants *fairshare.Grants) int {
-	gpus := l.GPUs
+func RequestedWithinQuota(l *state.TenantLine, grants *fairshare.Grants) int {
+	gpus := l.RequestedGPUs
 	if t := l.Tenant; t.MaxGPUs > 0 {
 		gpus = max(0, min(gpus, t.MaxGPUs-t.Running))
 	}

@@ -8,7 +8,7 @@ import (
 // WithinGuarantee reports whether a gang's tenant or organization stays within its guarantee with gpus additional GPUs.
 func (rules Rules) WithinGuarantee(pending *state.Pending, gpus int) bool {
 	if pending.Plan != nil { // The accounts already include the plan's GPUs.
-		gpus -= pending.Plan.More
+		gpus -= pending.Plan.AddedGPUs
 	}
 	return rules.Guarantees(pending.Tenant, pending.Tier, gpus)
 }
@@ -28,5 +28,5 @@ func (rules Rules) Covers(a *fairshare.Account, t *state.Tier, gpus int) bool {
 		return true
 	}
 	h := HoldingsOf(rules.Engine, a)
-	return a.Covers(gpus + h.DownTo(t) - h.DownTo(nil))
+	return a.Covers(gpus + h.GPUsDownTo(t) - h.GPUsDownTo(nil))
 }

@@ -25,7 +25,7 @@ func HoldingsOf(e *state.Engine, a *fairshare.Account) holdings {
 func countHoldings(e *state.Engine, a *fairshare.Account) holdings {
 	out := make(holdings, len(e.Tiers))
 	for r := range e.Runs.Of(a) {
-		h := &out[r.Tier.Rank]
+		h := &out[r.Tier.Index]
 		gpus := r.Size.GPUs()
 		if r.Stop != nil {
 			gpus = min(gpus, r.Stop.To)
@@ -39,9 +39,9 @@ func countHoldings(e *state.Engine, a *fairshare.Account) holdings {
 
 // GPUsDownTo counts the GPUs in t and higher tiers, plus the non-preemptible GPUs in lower tiers. If t is nil, it
 // counts all GPUs.
-func (h holdings) DownTo(t *state.Tier) (gpus int) {
+func (h holdings) GPUsDownTo(t *state.Tier) (gpus int) {
 	for tierIndex, held := range h {
-		if t == nil || tierIndex <= t.Rank {
+		if t == nil || tierIndex <= t.Index {
 			gpus += held.GPUs
 		} else {
 			gpus += held.Pinned

@@ -13,12 +13,12 @@ import (
 func (rules Rules) Surplus(t *state.Tier, gpus int) int {
 	share := int(t.MinShare * float64(rules.Engine.Capacity()))
 	if gpus > share || rules.Engine.Config.Policy.Arrival {
-		return t.Running
+		return t.RunningGPUs
 	}
-	if t.Running <= share {
+	if t.RunningGPUs <= share {
 		return 0
 	}
-	return t.Running - releasingGPUs(rules.Engine, t) - share
+	return t.RunningGPUs - releasingGPUs(rules.Engine, t) - share
 }
 
 var releasingMemo = state.NewMemoMap[*state.Tier, int](state.UntilAllocation)
@@ -39,7 +39,7 @@ func releasingGPUs(e *state.Engine, t *state.Tier) int {
 
 // Shortfall returns how many GPUs a tier lacks for its min_share. It is negative if the tier holds more.
 func (rules Rules) Shortfall(t *state.Tier) float64 {
-	return t.MinShare*float64(rules.Engine.Capacity()) - float64(t.Running)
+	return t.MinShare*float64(rules.Engine.Capacity()) - float64(t.RunningGPUs)
 }
 
 // CreditCost returns the credit that a gang's start requires, in GPU-seconds.
@@ -51,7 +51,7 @@ func (rules Rules) CreditCost(pending *state.Pending) float64 {
 // spent above the share. Credit is capped at the whole cluster's GPU time for MaxWait, so that the tier cannot block
 // the cluster for hours.
 func (rules Rules) AccrueCredit(t *state.Tier, elapsed time.Duration) {
-	if shortfall := rules.Shortfall(t); shortfall < 0 || t.Leader.Queued() {
+	if shortfall := rules.Shortfall(t); shortfall < 0 || t.Head.Queued() {
 		limit := float64(rules.Engine.Capacity()) * contract.MaxWait.Seconds()
 		t.Credit = max(0, min(t.Credit+shortfall*elapsed.Seconds(), limit))
 	}

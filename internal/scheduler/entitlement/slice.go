@@ -25,8 +25,8 @@ func Slice(pending *state.Pending) time.Duration {
 
 // GainsByOvertaking reports whether a gang would make progress by going ahead of the higher tiers. A gang beyond its
 // tier's min_share is protected for only one slice, so it must be able to end or save in that time.
-func (rules Rules) GainsByPassing(pending *state.Pending) bool {
-	return float64(contract.Smallest(pending.Spec)) <= rules.Shortfall(pending.Tier) ||
+func (rules Rules) GainsByOvertaking(pending *state.Pending) bool {
+	return float64(contract.FewestGPUs(pending.Spec)) <= rules.Shortfall(pending.Tier) ||
 		rules.Engine.Config.Policy.Checkpoints(pending.Spec) || pending.Estimate-pending.Done <= contract.MaxWait
 }
 
@@ -42,10 +42,10 @@ func (rules Rules) paidSlice(pending *state.Pending) time.Duration {
 
 // GrantSlice returns how long a gang is protected from higher tiers if it starts with the given GPUs in a phase. It
 // returns 0 if the gang gets no slice. For a start under the flood limit, it may also set back the tier's BlockedFor.
-func (rules Rules) Grant(pending *state.Pending, gpus int, phase state.Phase) time.Duration {
+func (rules Rules) GrantSlice(pending *state.Pending, gpus int, phase state.Phase) time.Duration {
 	switch t := pending.Tier; {
 	case phase == state.ByFlood:
-		if float64(t.Running+gpus) > floodShare*float64(rules.Engine.Capacity()) {
+		if float64(t.RunningGPUs+gpus) > floodShare*float64(rules.Engine.Capacity()) {
 			// Restart the flood timer at the end of this slice, so that the higher tiers get the GPUs back.
 			t.BlockedFor = -Slice(pending)
 		}

@@ -17,16 +17,16 @@ import (
 func (ex *Explainer) runningBlocker(pending *state.Pending) (b ganginfo.Blocker) {
 	e := ex.e
 	reserved := pending.Reservation
-	for _, ahead := range []*state.Pending{pending.Subqueue.Class.All()[0], pending.Tier.Leader} {
-		if reserved == nil && ahead.Queued() && ahead.Spec.GPU == pending.Spec.GPU && pending.Wait.Code != client.WaitReserved && !e.Stuck(pending.Shape) {
+	for _, ahead := range []*state.Pending{pending.Subqueue.Class.All()[0], pending.Tier.Head} {
+		if reserved == nil && ahead.Queued() && ahead.Spec.GPU == pending.Spec.GPU && pending.Wait.Code != client.WaitReserved && !e.Unrunnable(pending.Shape) {
 			reserved = ahead.Reservation
 		}
 	}
 	if reserved == nil || state.StartOf(reserved, ex.now).Sub(ex.now) < min(time.Minute, e.Config.LongWait()) {
 		return b
 	}
-	gpus := contract.Smallest(pending.Spec)
-	c := protect.Claim{Engine: e, Gang: pending, GPUs: gpus, Guaranteed: entitlement.Of(e).WithinGuarantee(pending, gpus), UpTo: protect.ByFairShare}
+	gpus := contract.FewestGPUs(pending.Spec)
+	c := protect.Claim{Engine: e, Gang: pending, GPUs: gpus, Guaranteed: entitlement.Of(e).WithinGuarantee(pending, gpus), MaxGround: protect.ByFairShare}
 	last := ex.now
 	var drawn map[*preemption.Budget]float64
 	for r := range e.Runs.On(reserved.Holds) {
@@ -38,9 +38,9 @@ func (ex *Explainer) runningBlocker(pending *state.Pending) (b ganginfo.Blocker)
 			if drawn == nil {
 				drawn = c.DrawnBy(reserved.Holds)
 			}
-			v = c.WithOthers(r, drawn)
+			v = c.JudgeWithOthers(r, drawn)
 		}
-		if v.Rule == ganginfo.ProtectedFairShare && !protect.ReturnsTurn(e, pending) {
+		if v.Rule == ganginfo.ProtectedFairShare && !protect.MayTakeTurn(e, pending) {
 			v.Rule = ganginfo.ProtectedNoTurn
 		}
 		if v.Ground != protect.NoGround && v.From.Before(until) {
@@ -50,7 +50,7 @@ func (ex *Explainer) runningBlocker(pending *state.Pending) (b ganginfo.Blocker)
 			continue
 		}
 		last = until
-		b = ganginfo.Blocker{ID: r.ID, Protection: v.Rule, Explanation: protect.Explain(v.Rule), EndsInMillis: r.End.Sub(ex.now).Milliseconds(), Guessed: r.Guessed(ex.now)}
+		b = ganginfo.Blocker{ID: r.ID, Protection: v.Rule, Explanation: protect.Explain(v.Rule), EndsInMillis: r.End.Sub(ex.now).Milliseconds(), Guessed: r.EndIsGuessed(ex.now)}
 		if v.Ground != protect.NoGround {
 			b.ForMillis = max(1, v.From.Sub(ex.now).Milliseconds())
 		}

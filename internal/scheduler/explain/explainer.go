@@ -30,7 +30,7 @@ type Explainer struct {
 	now       time.Time
 	shortages map[*shape.Shape]string
 	windows   map[*shape.Shape]*contract.Window
-	blockers  map[*state.Class]gang.ID
+	blockers  map[*state.ShapeClass]gang.ID
 	fitting   map[string]int // caches fewestFreeGPUs, keyed by Shape.Key
 	unmatched map[*shape.Shape]bool
 }
@@ -38,7 +38,7 @@ type Explainer struct {
 // New returns an explainer for a time at or after the last event.
 func New(e *state.Engine, now time.Time) *Explainer {
 	return &Explainer{
-		e: e, now: now, shortages: make(map[*shape.Shape]string), windows: make(map[*shape.Shape]*contract.Window), blockers: make(map[*state.Class]gang.ID),
+		e: e, now: now, shortages: make(map[*shape.Shape]string), windows: make(map[*shape.Shape]*contract.Window), blockers: make(map[*state.ShapeClass]gang.ID),
 		fitting: make(map[string]int), unmatched: make(map[*shape.Shape]bool),
 	}
 }
@@ -124,7 +124,7 @@ func (ex *Explainer) ReasonOf(pending *state.Pending) ganginfo.WaitReason {
 	if start := pending.ReservedStart(); !start.IsZero() {
 		r.StartsInMillis = max(1, start.Sub(ex.now).Milliseconds())
 		next := state.Wakeup{Now: ex.now}
-		protect.AddProtections(&next, ex.e, pending.Tier, entitlement.Of(ex.e).WithinGuarantee(pending, contract.Smallest(pending.Spec)), pending.Shape)
+		protect.AddProtectionEnds(&next, ex.e, pending.Tier, entitlement.Of(ex.e).WithinGuarantee(pending, contract.FewestGPUs(pending.Spec)), pending.Shape)
 		if !next.At.IsZero() && next.At.Before(start) {
 			r.PreemptsInMillis = next.At.Sub(ex.now).Milliseconds()
 		}

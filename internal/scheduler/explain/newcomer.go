@@ -76,7 +76,7 @@ func (ex *Explainer) Occupants(tier string) []Occupant {
 	out := make([]Occupant, len(ex.e.Runs.ByEnd))
 	for i, r := range ex.e.Runs.ByEnd {
 		out[i] = Occupant{r.HeldGPUs(), r.GPU, r.End, nameOf(r.Tenant, r.Tenant), nameOf(r.Tenant.Top(), r.Tenant)}
-		if t == nil || !t.Outranks(r) || entitlement.Of(ex.e).Owed(r) || r.Spec.Pinned || r.Stop != nil {
+		if t == nil || !t.Outranks(r) || entitlement.Of(ex.e).IsEntitled(r) || r.Spec.Pinned || r.Stop != nil {
 			continue
 		}
 		at := state.Later(ex.now, ex.e.TimeAt(protect.ProtectedUntil(r, t, false)))
@@ -148,10 +148,10 @@ func (ex *Explainer) PositionFor(g contract.Gang) int {
 	position := 1
 	for _, t := range ex.e.Tiers {
 		if t.Name != g.Spec.Tier {
-			position += t.Queued
+			position += t.QueuedGangs
 			continue
 		}
-		for _, l := range t.Lines {
+		for _, l := range t.TenantLines {
 			switch order := ex.compareShares(l.Tenant, g.Spec.Tenant); {
 			case order < 0:
 				position += len(l.All())
@@ -166,7 +166,7 @@ func (ex *Explainer) PositionFor(g contract.Gang) int {
 
 // aheadIn lists one tenant's gangs that precede g. These are the older gangs or, if the deadline of g is near, the
 // more urgent ones.
-func (ex *Explainer) aheadIn(l *state.Line, g contract.Gang) []*state.Pending {
+func (ex *Explainer) aheadIn(l *state.TenantLine, g contract.Gang) []*state.Pending {
 	older := l.All()[:sort.Search(len(l.All()), func(i int) bool { return l.All()[i].Seq >= g.Seq })]
 	latest := contract.DeadlineOf(g.Spec).Add(g.Done - g.Spec.Estimate)
 	if ex.e.Config.Policy.Arrival || latest.Before(ex.now) || latest.Sub(ex.now) > order.UrgentWithin {
@@ -189,11 +189,11 @@ func (ex *Explainer) aheadIn(l *state.Line, g contract.Gang) []*state.Pending {
 // compareShares compares an account and a tenant by fair share. The tenant may have no account yet.
 func (ex *Explainer) compareShares(a *fairshare.Account, tenant string) int {
 	o := order.Ordering{Rules: entitlement.Of(ex.e)}
-	other := order.Rank{}
+	other := order.SortKey{}
 	if b := ex.e.Ledger.Accounts()[tenant]; b != nil {
-		other = o.RankAt(b, 0, 0)
+		other = o.TenantSortKey(b, 0, 0)
 	}
-	return o.RankAt(a, 0, 0).Compare(other)
+	return o.TenantSortKey(a, 0, 0).Compare(other)
 }
 
 // addRivals adds the gangs that would start before g, including all gangs of higher tiers. Within g's tier each start
@@ -201,10 +201,10 @@ func (ex *Explainer) compareShares(a *fairshare.Account, tenant string) int {
 func (ex *Explainer) addRivals(n *Newcomer, ownTier *state.Tier, g contract.Gang, quota *fairshare.Account) {
 	var ownAhead []*state.Pending
 	if at, found := ownTier.FindLine(g.Spec.Tenant); found {
-		ownAhead = ex.aheadIn(ownTier.Lines[at], g)
+		ownAhead = ex.aheadIn(ownTier.TenantLines[at], g)
 	}
 	for _, t := range ex.e.Tiers[:slices.Index(ex.e.Tiers, ownTier)+1] {
-		for _, l := range t.Lines {
+		for _, l := range t.TenantLines {
 			ahead := l.All()
 			switch {
 			case t != ownTier || ex.e.Config.Policy.Arrival:
@@ -223,7 +223,7 @@ func (ex *Explainer) addRivals(n *Newcomer, ownTier *state.Tier, g contract.Gang
 func (ex *Explainer) addLine(n *Newcomer, gangs []*state.Pending, sharesQuota bool) {
 	for i, pending := range gangs[:min(len(gangs), maxRivals+1)] {
 		competes := slices.ContainsFunc(n.Models, func(model string) bool { return gpumodel.Matches(pending.Spec.GPU, model) })
-		if pending.Held || pending.Spec.Warmup || !competes || !sharesQuota && admit.OverQuota(pending) || ex.e.Stuck(pending.Shape) {
+		if pending.Held || pending.Spec.Warmup || !competes || !sharesQuota && admit.OverQuota(pending) || ex.e.Unrunnable(pending.Shape) {
 			continue
 		}
 		rival := Rival{pending.Sizes[0].GPUs(), pending.Estimate - pending.Done, sharesQuota}

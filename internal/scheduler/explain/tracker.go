@@ -25,25 +25,25 @@ type Tracker struct {
 func (t *Tracker) Update(p *order.Pass) {
 	e := t.Engine
 	if t.Omitted {
-		t.DropFlags()
+		t.ClearStaleWaits()
 		return
 	}
 	for _, pending := range e.Queue.Backoff {
-		pending.Flag()
+		pending.InvalidateWaitReason()
 	}
 	for _, pending := range e.Queue.Displaced {
 		if pending.Displaced.Payback > 0 {
-			pending.Flag()
+			pending.InvalidateWaitReason()
 		}
 	}
-	quotas := e.Step.Reconfigured || e.Capped
+	quotas := e.Step.Reconfigured || e.HasQuotas
 	losers := t.findLosers()
 	for _, tier := range e.Tiers {
-		for _, c := range tier.Classes {
-			u := classUpdate{Pass: p, class: c, reason: t.classReason(c, p.Head)}
+		for _, c := range tier.ShapeClasses {
+			u := classUpdate{Pass: p, class: c, reason: t.classReason(c, p.BlocksAll)}
 			u.winner, u.lost = losers[c]
 			u.keepsLost = !e.Step.GainedCapacity && u.reason.Code != client.WaitReserved
-			if e.Cache.Off || quotas || u.lost || c.Wait.Lost && !u.keepsLost {
+			if e.Cache.Off || quotas || u.lost || c.SharedReason.LostToOtherTenant && !u.keepsLost {
 				u.updateTenants()
 			}
 			u.updateGangs()
@@ -52,35 +52,35 @@ func (t *Tracker) Update(p *order.Pass) {
 }
 
 // ClearStaleWaits clears the lists of gangs whose wait codes need recomputing.
-func (t *Tracker) DropFlags() {
+func (t *Tracker) ClearStaleWaits() {
 	for _, tier := range t.Engine.Tiers {
-		for _, c := range tier.Classes {
-			c.Wait.Flagged = nil
+		for _, c := range tier.ShapeClasses {
+			c.SharedReason.StaleGangs = nil
 		}
 	}
 }
 
 // classReason returns the wait reason of a class, which applies to its gangs that have no individual reason.
-func (t *Tracker) classReason(c *state.Class, head *state.Pending) state.Obstacle {
+func (t *Tracker) classReason(c *state.ShapeClass, head *state.Pending) state.Obstacle {
 	e := t.Engine
 	s := c.Shape
 	switch {
 	case s.Warmup:
 		return state.Obstacle{Code: client.WaitCapacity}
-	case head != nil && !e.Stuck(s):
+	case head != nil && !e.Unrunnable(s):
 		return state.Obstacle{Code: client.WaitReserved, By: head.ID}
 	case !e.Shapes.FitsFree(s.Sizes):
 		return state.Obstacle{Code: e.Placer.WaitCode(s.Sizes[0].Request)}
 	}
-	end := e.Now.Add(s.Load + c.All()[0].Shortest).UnixNano()
+	end := e.Now.Add(s.Load + c.All()[0].MinRunTime).UnixNano()
 	reserved := !s.LoadMatters || e.Shapes.FitsWarm(s)
 	defer e.Cluster.Rollback(e.Cluster.Mark())
-	e.Calendar.FenceWindows(end)
+	e.Calendar.HideWindows(end)
 	if len(e.Windows.Planned) > 0 && !e.Shapes.FitsFree(s.Sizes) {
 		return state.Obstacle{Code: client.WaitMaintenance}
 	}
 	if !reserved {
-		e.Calendar.Fence(end)
+		e.Calendar.HideReserved(end)
 		reserved = !e.Shapes.FitsFree(s.Sizes)
 	}
 	if reserved {
@@ -91,13 +91,13 @@ func (t *Tracker) classReason(c *state.Class, head *state.Pending) state.Obstacl
 
 // findLosers returns the classes that fitted on the free GPUs until other gangs of their tier started in this
 // decision. It maps each class to the tenant that took the GPUs, or to nil if several tenants did.
-func (t *Tracker) findLosers() map[*state.Class]*fairshare.Account {
+func (t *Tracker) findLosers() map[*state.ShapeClass]*fairshare.Account {
 	e := t.Engine
 	if e.Config.Policy.Arrival || len(e.Step.Started) == 0 {
 		return nil
 	}
 	winners := make(map[*state.Tier]*fairshare.Account)
-	losers := make(map[*state.Class]*fairshare.Account)
+	losers := make(map[*state.ShapeClass]*fairshare.Account)
 	for _, r := range e.Step.Started {
 		if other, known := winners[r.Tier]; !known {
 			winners[r.Tier] = r.Tenant
@@ -106,7 +106,7 @@ func (t *Tracker) findLosers() map[*state.Class]*fairshare.Account {
 		}
 	}
 	for tier, winner := range winners {
-		for _, c := range tier.Classes {
+		for _, c := range tier.ShapeClasses {
 			if !c.Shape.LoadMatters && !e.Shapes.FitsFree(c.Shape.Sizes) {
 				losers[c] = winner
 			}
@@ -130,7 +130,7 @@ func (t *Tracker) findLosers() map[*state.Class]*fairshare.Account {
 // classUpdate brings the reasons of one class's gangs up to date.
 type classUpdate struct {
 	*order.Pass
-	class  *state.Class
+	class  *state.ShapeClass
 	reason state.Obstacle
 	// lost is set if other gangs took the class's GPUs in this decision. winner is their tenant, or nil if there were
 	// several. keepsLost is set if a loss in an earlier decision still explains the wait.
@@ -143,14 +143,14 @@ type classUpdate struct {
 // gangs as stale.
 func (u *classUpdate) updateTenants() {
 	c := u.class
-	c.Wait.Lost = false
+	c.SharedReason.LostToOtherTenant = false
 	for _, q := range c.Subqueues {
-		reason := state.TenantWait{Lost: u.lostBy(q) || q.Wait.Lost && u.keepsLost, OverQuota: !q.Tenant.Allows(q.All()[0].FewestGPUs())}
-		for i := 0; (reason != q.Wait || u.Engine.Cache.Off) && i < len(q.All()); i++ {
-			q.All()[i].Flag()
+		reason := state.TenantWait{LostToOtherTenant: u.lostBy(q) || q.TenantReason.LostToOtherTenant && u.keepsLost, OverQuota: !q.Tenant.Allows(q.All()[0].FewestGPUs())}
+		for i := 0; (reason != q.TenantReason || u.Engine.Cache.Off) && i < len(q.All()); i++ {
+			q.All()[i].InvalidateWaitReason()
 		}
-		q.Wait = reason
-		c.Wait.Lost = c.Wait.Lost || reason.Lost
+		q.TenantReason = reason
+		c.SharedReason.LostToOtherTenant = c.SharedReason.LostToOtherTenant || reason.LostToOtherTenant
 	}
 }
 
@@ -159,15 +159,15 @@ func (u *classUpdate) lostBy(q *state.Subqueue) bool { return u.lost && q.Tenant
 func (u *classUpdate) updateGangs() {
 	c := u.class
 	gangs := c.All()
-	if c.Wait.Obstacle == u.reason {
-		gangs = slices.DeleteFunc(c.Wait.Flagged, func(pending *state.Pending) bool { return !pending.Queued() || pending.Subqueue.Class != c })
+	if c.SharedReason.Obstacle == u.reason {
+		gangs = slices.DeleteFunc(c.SharedReason.StaleGangs, func(pending *state.Pending) bool { return !pending.Queued() || pending.Subqueue.Class != c })
 		slices.SortFunc(gangs, state.BySeq)
 		gangs = slices.Compact(gangs)
 	}
-	c.Wait.Obstacle = u.reason
-	c.Wait.Flagged = nil
+	c.SharedReason.Obstacle = u.reason
+	c.SharedReason.StaleGangs = nil
 	for _, pending := range gangs {
-		if pending.Wait.Flagged {
+		if pending.Wait.Stale {
 			u.recompute(pending)
 		} else if pending.Wait.Shared {
 			u.setReason(pending, u.reason, len(gangs))
@@ -182,26 +182,26 @@ func (u *classUpdate) updateGangs() {
 // marks it again for the next decision.
 func (u *classUpdate) recompute(pending *state.Pending) {
 	q := pending.Subqueue
-	own := state.Obstacle{Code: admit.Deferred(u.Engine, pending)}
+	own := state.Obstacle{Code: admit.DeferralCode(u.Engine, pending)}
 	switch {
 	case own.Code != "":
 	case pending.Upload == contract.UploadAtHome:
 		own.Code = client.WaitUploading
-	case pending.Turn == u.Order.ID && u.Obstacles[pending].Code != "":
+	case pending.TakenBy == u.Order.ID && u.Obstacles[pending].Code != "":
 		own = u.Obstacles[pending]
 	case u.lostBy(q) || u.keepsLost && pending.Wait.Code == client.WaitFairShare:
 		own.Code = client.WaitFairShare
-	case pending == u.Head:
+	case pending == u.BlocksAll:
 		own.Code = u.Engine.Placer.WaitCode(pending.Sizes[0].Request)
 	}
 	u.setReason(pending, cmp.Or(own, u.reason), 1)
 	pending.Wait.Shared = own.Code == ""
-	pending.Wait.Flagged = false
-	stable := pending.Suspended() || q.Wait.OverQuota && own.Code == client.WaitQuota || q.Wait.Lost && own.Code == client.WaitFairShare || !q.Wait.Lost && pending.Wait.Shared
+	pending.Wait.Stale = false
+	stable := pending.Suspended() || q.TenantReason.OverQuota && own.Code == client.WaitQuota || q.TenantReason.LostToOtherTenant && own.Code == client.WaitFairShare || !q.TenantReason.LostToOtherTenant && pending.Wait.Shared
 	// Whether a quota hold blocks the gang depends on the gang's run time.
-	mayBeHeldBack := pending.Tenant.Capped() && !q.Wait.OverQuota && !pending.Suspended()
+	mayBeHeldBack := pending.Tenant.Capped() && !q.TenantReason.OverQuota && !pending.Suspended()
 	if !stable || mayBeHeldBack {
-		pending.Flag()
+		pending.InvalidateWaitReason()
 	}
 }
 

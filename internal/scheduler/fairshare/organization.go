@@ -67,7 +67,7 @@ func (l *Ledger) Organizations() []*Account { return l.organizations }
 func (t *Account) Parent() *Account { return t.parent }
 
 // Tenants returns the accounts of an organization's tenants. The caller must not change the slice.
-func (t *Account) Members() []*Account { return t.tenants }
+func (t *Account) Tenants() []*Account { return t.tenants }
 
 // Includes reports whether the account is a tenant's own or its organization's.
 func (t *Account) Includes(tenant *Account) bool { return t == tenant || t == tenant.parent }

@@ -88,7 +88,7 @@ func (pl *Placer) Leaf(n *cluster.Node) *cluster.Domain {
 
 // CountsSuffice reports whether the domains' node counts alone decide if the request fits, so that no node needs to
 // be examined.
-func (pl *Placer) Exact(r *Request, model string) bool {
+func (pl *Placer) CountsSuffice(r *Request, model string) bool {
 	return r.Warm == "" && r.Segment == 0 && len(r.Avoid) == 0 && len(r.Home) == 0 && !r.Within.Restricts() &&
 		(!r.NoSpot || pl.cluster.SpotNodes() == 0) && (r.MemoryMiB == 0 || r.MemoryMiB <= pl.cluster.LeastMemory(model)) && !pl.ResourceLimited(r, model)
 }

@@ -18,7 +18,7 @@ type filter struct {
 }
 
 func (pl *Placer) filter(r *Request, model string, v cluster.View) filter {
-	return filter{Request: r, model: model, view: v, countsSuffice: pl.Exact(r, model)}
+	return filter{Request: r, model: model, view: v, countsSuffice: pl.CountsSuffice(r, model)}
 }
 
 // useLaneIndex restricts a filter for warm lanes to the nodes in the pool's index, and returns an upper bound on the

@@ -101,7 +101,9 @@ func (pl *Placer) hasGPUs(r *Request, level int) bool {
 	for _, model := range pl.ModelsFor(*r) {
 		if anyDomain(pl.cluster.Root(), level,
 			func(d *cluster.Domain) bool { return d.GPUs(cluster.Free, model) >= need },
-			func(d *cluster.Domain) bool { return pl.Exact(r, model) || pl.countSuitable(d, r, model, need) >= need }) {
+			func(d *cluster.Domain) bool {
+				return pl.CountsSuffice(r, model) || pl.countSuitable(d, r, model, need) >= need
+			}) {
 			return true
 		}
 	}

@@ -149,7 +149,7 @@ func (tr *tree) add(level int, b branch) []int {
 func (sel *Selector) applyReservations(bound *Bound) {
 	if bound.generation != sel.calendar.Generation() { // All reservations were dropped, and some may have been added again.
 		for _, timeline := range bound.touched {
-			bound.recount(timeline, sel.calendar.Binding(0))
+			bound.recount(timeline, sel.calendar.Cutoff(0))
 		}
 		bound.generation = sel.calendar.Generation()
 		bound.applied = 0
@@ -157,7 +157,7 @@ func (sel *Selector) applyReservations(bound *Bound) {
 	}
 	for _, c := range sel.calendar.All()[bound.applied:] {
 		for _, h := range c.Holds {
-			bound.recount(h.Timeline, sel.calendar.Binding(0))
+			bound.recount(h.Timeline, sel.calendar.Cutoff(0))
 			bound.touched = append(bound.touched, h.Timeline)
 		}
 	}

@@ -46,7 +46,7 @@ type search struct {
 type host struct {
 	node *cluster.Node
 	free cluster.Mask
-	left cluster.Room
+	left cluster.Resources
 	// occupants lists the candidates that hold resources on the node, cheapest first.
 	on           []occupant
 	maxOccupants int // an upper bound on the length of occupants
@@ -66,7 +66,7 @@ type occupant struct {
 // vacancy is the resources that would be free on a host.
 type vacancy struct {
 	free cluster.Mask
-	left cluster.Room
+	left cluster.Resources
 }
 
 // with returns v plus the resources of an occupant.
@@ -90,7 +90,7 @@ func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, releas
 	s := &sel.search
 	size := q.Size
 	end := q.End
-	s.cutoff = sel.calendar.Binding(q.Yields)
+	s.cutoff = sel.calendar.Cutoff(q.YieldsAt)
 	s.sel = sel
 	s.members = size.Members
 	s.gpusPerMember = size.PerNode
@@ -279,7 +279,7 @@ func (s *search) vacant(h *host) vacancy {
 
 // affordable reports whether a candidate's budgets allow it to be stopped too.
 func (s *search) affordable(c int) bool {
-	return !slices.ContainsFunc(s.candidates[c].Draws, func(d Draw) bool { return d.From.GPUs-s.spent[d.From] < d.Needs })
+	return !slices.ContainsFunc(s.candidates[c].Draws, func(d Draw) bool { return d.From.GPUs-s.spent[d.From] < d.MinRemaining })
 }
 
 // choose adds a candidate to the victims or removes it, and updates the budgets.

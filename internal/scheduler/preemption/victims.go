@@ -31,8 +31,8 @@ type Budget struct{ GPUs float64 }
 // Draw is the part of a budget that stopping one candidate uses. It takes GPUs from the budget From. The candidate
 // may be stopped only while that budget has at least MinRemaining GPUs left.
 type Draw struct {
-	From        *Budget
-	GPUs, Needs float64
+	From               *Budget
+	GPUs, MinRemaining float64
 }
 
 // victimSet is a set of candidates with their total loss.
@@ -49,7 +49,7 @@ type Query struct {
 	End int64
 	// YieldsAt is when the preemptor would give up its GPUs to a reservation. It equals End unless the preemptor only
 	// borrows the GPUs.
-	Yields int64
+	YieldsAt int64
 	// Domains lists the domains worth searching for a GPU model.
 	Domains func(model string) []*cluster.Domain
 	// Candidates lists the preemptible runs, cheapest first.
@@ -172,7 +172,7 @@ func (sel *Selector) byDomain(r placement.Request, model string, domains []*clus
 			positions[d.First()] = int32(i + 1)
 		}
 	}
-	cutoff := sel.calendar.Binding(q.Yields)
+	cutoff := sel.calendar.Cutoff(q.YieldsAt)
 	for i := range all {
 		for member := range all[i].Run.Placement() {
 			s := all[i].Run.Holding(member)
@@ -204,8 +204,8 @@ func (sel *Selector) verify(q *Query, v *victimSet) (*victimSet, *placement.Resu
 		for _, c := range v.runs {
 			sel.Vacate(c.Run)
 		}
-		sel.calendar.Fence(sel.calendar.Binding(q.Yields))
-		sel.calendar.FenceWindows(q.End)
+		sel.calendar.HideReserved(sel.calendar.Cutoff(q.YieldsAt))
+		sel.calendar.HideWindows(q.End)
 		placed = sel.placer.Place(q.Timing, q.Size)
 		sel.cluster.Rollback(mark)
 		if placed == nil {

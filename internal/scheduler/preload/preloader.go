@@ -44,7 +44,7 @@ type SweepState struct {
 }
 
 func (p *Preloader) enabled() bool {
-	return p.Engine.Cluster.Parks() && !p.Omitted && !p.Engine.Config.Policy.NoWarmPools
+	return p.Engine.Cluster.HasParking() && !p.Omitted && !p.Engine.Config.Policy.NoWarmPools
 }
 
 // Restart schedules another visit to every node.
@@ -64,7 +64,7 @@ func (p *Preloader) Next() time.Time {
 
 // RecordDemand adds started and queued members of a size to the recent demand for its pool.
 func (p *Preloader) RecordDemand(s *shape.Shape, size *placement.Size, started, queued int) {
-	if p.Engine.Cluster.Parks() && s.Lane != "" && !s.Warmup && size.PerNode > 0 {
+	if p.Engine.Cluster.HasParking() && s.Lane != "" && !s.Warmup && size.PerNode > 0 {
 		p.Requests.Add(s.Pool(size), warmpool.Nodes{Within: size.Within.Names(), GPU: size.GPU, MemoryMiB: size.MemoryMiB}, started, queued, p.Engine.Now)
 	}
 }
@@ -106,9 +106,9 @@ func (p *Preloader) Run() bool {
 func (p *Preloader) countQueued() {
 	p.Requests.Expire(p.Engine.Now)
 	for _, t := range p.Engine.Tiers {
-		for _, c := range t.Classes {
-			if size := &c.Shape.Sizes[0]; c.GPUs > 0 && size.PerNode > 0 {
-				p.RecordDemand(c.Shape, size, 0, min(max(1, c.GPUs/size.PerNode), len(p.Engine.Cluster.Nodes())))
+		for _, c := range t.ShapeClasses {
+			if size := &c.Shape.Sizes[0]; c.RequestedGPUs > 0 && size.PerNode > 0 {
+				p.RecordDemand(c.Shape, size, 0, min(max(1, c.RequestedGPUs/size.PerNode), len(p.Engine.Cluster.Nodes())))
 			}
 		}
 	}
@@ -167,7 +167,7 @@ func (r *PreloadRound) loadReservedModels() {
 				continue
 			}
 			r.reserved[reservedModel{n, pending.Shape.Lane}] = true
-			if l.Switches(pending.Shape.Lane, h.GPUs) && !l.RAM.Has(pending.Shape.Lane) && pending.Sizes[0].Allows(n) && r.mayLoad(n, l) {
+			if l.CanSwitchTo(pending.Shape.Lane, h.GPUs) && !l.RAM.Has(pending.Shape.Lane) && pending.Sizes[0].Allows(n) && r.mayLoad(n, l) {
 				if evict, _, ok := r.chooseEviction(n, l); ok {
 					r.Order(n, l, pending.Shape.Lane, evict)
 				}
@@ -206,7 +206,7 @@ func (r *PreloadRound) mayLoad(n *cluster.Node, l *cluster.WarmSet) bool {
 		return false
 	}
 	return !slices.ContainsFunc(e.Runs.ByNode[n], func(s *state.Seat) bool {
-		return s.GPUs&l.GPUs != 0 && s.Run != nil && (s.Run.Loading(e.Now) || s.Run.Starting(&e.Config, e.Now))
+		return s.GPUs&l.GPUs != 0 && s.Run != nil && (s.Run.Loading(e.Now) || s.Run.FirstStepOverdue(&e.Config, e.Now))
 	})
 }
 

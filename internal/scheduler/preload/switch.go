@@ -13,7 +13,7 @@ import (
 func (p *Preloader) Rankings(key string, holds []reservation.Hold) (out [][]string) {
 	for i, h := range holds {
 		l := h.Timeline.Node.Lane(h.GPUs)
-		if l == nil || !l.Switches(key, h.GPUs) {
+		if l == nil || !l.CanSwitchTo(key, h.GPUs) {
 			continue
 		}
 		if out == nil {
@@ -35,7 +35,7 @@ func (p *Preloader) Rankings(key string, holds []reservation.Hold) (out [][]stri
 // models of the ranking as fit.
 func Activate(e *state.Engine, n *cluster.Node, gpus cluster.Mask, key string, ranking []string) {
 	l := n.Lane(gpus)
-	if l == nil || !l.Switches(key, gpus) {
+	if l == nil || !l.CanSwitchTo(key, gpus) {
 		n.SetWarm(key, gpus, e.Now.UnixNano())
 		return
 	}

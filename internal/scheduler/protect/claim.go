@@ -35,8 +35,8 @@ type Claim struct {
 	// Stuck is set during a review if the gang may reserve GPUs, but none will be free within MaxDrain.
 	Stuck bool
 	// MaxGround is the last Ground that the claim considers. Only reviews go beyond ByLoan.
-	UpTo    Ground
-	budgets map[budgetKey]*preemption.Budget
+	MaxGround Ground
+	budgets   map[budgetKey]*preemption.Budget
 }
 
 // budgetKey identifies a budget: the number of GPUs that one protection rule lets victims take from an account, a tier or both.
@@ -56,7 +56,7 @@ type Verdict struct {
 	// Optional is set if the stop is not worth losing unsaved work.
 	Optional bool
 	// TakesTurn is set if the gang only borrows the run's GPUs for a turn, because keeping them would violate a share.
-	Turn bool
+	TakesTurn bool
 	// Draws lists the budgets that stopping this run uses up. They limit which other runs may be displaced together with it.
 	Draws []preemption.Draw
 }
@@ -72,7 +72,7 @@ func (v *Verdict) postpone(rule ganginfo.Protection, until time.Time) {
 func (v *Verdict) draw(rule ganginfo.Protection, d preemption.Draw) {
 	switch {
 	case v.Ground == NoGround:
-	case d.From.GPUs < d.Needs:
+	case d.From.GPUs < d.MinRemaining:
 		*v = Verdict{Rule: rule}
 	default:
 		v.Draws = append(v.Draws, d)
@@ -95,7 +95,7 @@ func (c *Claim) Judge(r *state.Run, keepsLanes bool) Verdict {
 		return Verdict{Rule: ganginfo.ProtectedPinned}
 	}
 	v := c.MayStop(r)
-	if v.Ground == NoGround && c.UpTo >= ByMove && c.mayMove(r) {
+	if v.Ground == NoGround && c.MaxGround >= ByMove && c.mayMove(r) {
 		v = Verdict{Ground: ByMove}
 	}
 	if v.Ground == NoGround {
@@ -121,14 +121,14 @@ func (c *Claim) MayStop(r *state.Run) (v Verdict) {
 	case pending.Tier.Outranks(r):
 		v.Ground = ByTier
 		ownLimit := c.ownsLower(r) && (c.Guaranteed || c.AtQuota)
-		if !ownLimit && !(c.UpTo >= ByLoan && MayRecall(c.Engine, r, pending)) {
+		if !ownLimit && !(c.MaxGround >= ByLoan && MayRecall(c.Engine, r, pending)) {
 			c.protectMinShare(&v, r)
 		}
-	case c.UpTo >= ByLoan && MayRecall(c.Engine, r, pending):
+	case c.MaxGround >= ByLoan && MayRecall(c.Engine, r, pending):
 		v = c.recallLoan(r)
 	case r.Tier == pending.Tier && r.Tenant == pending.Tenant:
 		v.Rule = ganginfo.ProtectedSameTenant
-	case r.Tier != pending.Tier || c.UpTo < ByFairShare || !c.Engine.Config.Reclaims():
+	case r.Tier != pending.Tier || c.MaxGround < ByFairShare || !c.Engine.Config.Reclaims():
 		v.Rule = ganginfo.ProtectedTier
 	case MinRunEnd(r, &c.Engine.Config, c.Engine.Now).IsZero():
 		v.Rule = ganginfo.ProtectedNoCheckpoint
@@ -146,11 +146,11 @@ func (c *Claim) ownsLower(r *state.Run) bool {
 }
 
 // isShort reports whether the gang is expected to be so short that it may take a turn immediately.
-func (c *Claim) isShort() bool { return c.Gang.Shortest <= contract.MaxDrain && !c.Gang.Spec.Pinned }
+func (c *Claim) isShort() bool { return c.Gang.MinRunTime <= contract.MaxDrain && !c.Gang.Spec.Pinned }
 
 // ByTierOnly reports whether the gang may preempt only lower tiers. It then has the same possible victims as any
 // other such gang of its tier.
-func (c *Claim) General() bool { return !c.Guaranteed && !c.AtQuota && c.UpTo < ByLoan }
+func (c *Claim) ByTierOnly() bool { return !c.Guaranteed && !c.AtQuota && c.MaxGround < ByLoan }
 
 const (
 	explainPinned     = "is not preemptible"

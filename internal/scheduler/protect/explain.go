@@ -43,14 +43,14 @@ func (c *Claim) DrawnBy(holds []reservation.Hold) map[*preemption.Budget]float64
 
 // JudgeWithOthers returns a verdict that names the rule, if any, that keeps a run from being stopped together with
 // the other runs that block the gang. drawn is the result of DrawnBy.
-func (c *Claim) WithOthers(r *state.Run, drawn map[*preemption.Budget]float64) Verdict {
+func (c *Claim) JudgeWithOthers(r *state.Run, drawn map[*preemption.Budget]float64) Verdict {
 	v := c.MayStop(r)
 	if v.Ground == NoGround {
 		return v
 	}
 	for _, d := range v.Draws {
 		for key, budget := range c.budgets {
-			if budget == d.From && budget.GPUs-drawn[budget]+d.GPUs < d.Needs {
+			if budget == d.From && budget.GPUs-drawn[budget]+d.GPUs < d.MinRemaining {
 				return Verdict{Rule: key.rule}
 			}
 		}

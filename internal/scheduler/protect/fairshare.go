@@ -28,13 +28,13 @@ func (c *Claim) protectFairShare(v *Verdict, r *state.Run) {
 	victimGPUs := float64(r.MinGPUsLost() + r.Surcharge())
 	wanted := float64(c.GPUs + entitlement.SurchargeOf(e, c.Gang))
 	key := budgetKey{ganginfo.ProtectedFairShare, runOwner, r.Tier, r.Spec.GPU}
-	takesTurns := ReturnsTurn(e, c.Gang)
+	takesTurns := MayTakeTurn(e, c.Gang)
 
 	const rounding = 1e-6
-	excess := runOwnerGPUs - s.Fair[runOwner] + rounding
+	excess := runOwnerGPUs - s.FairGPUs[runOwner] + rounding
 	owesNothing := takesTurns && gangOwner.Bias() <= 0
-	if owesNothing && gangOwnerGPUs+wanted <= s.Fair[gangOwner]+rounding && excess >= 1 {
-		v.draw(ganginfo.ProtectedFairShare, preemption.Draw{From: c.budget(key, func() float64 { return excess }), GPUs: victimGPUs, Needs: 1})
+	if owesNothing && gangOwnerGPUs+wanted <= s.FairGPUs[gangOwner]+rounding && excess >= 1 {
+		v.draw(ganginfo.ProtectedFairShare, preemption.Draw{From: c.budget(key, func() float64 { return excess }), GPUs: victimGPUs, MinRemaining: 1})
 		return
 	}
 	// A short gang may run first. Its tenant repays the debt afterwards.
@@ -52,16 +52,16 @@ func (c *Claim) protectFairShare(v *Verdict, r *state.Run) {
 	// The free GPUs that the gang takes do not count against it.
 	free := e.Cluster.Root().GPUs(cluster.Free, r.GPU) * btoi(!c.AtQuota && runOwner.Surcharge == 0)
 	gain := min(wanted, max(victimGPUs, wanted-float64(free)))
-	v.draw(ganginfo.ProtectedFairShare, preemption.Draw{From: lead, GPUs: victimGPUs, Needs: victimGPUs + ratio*gain})
+	v.draw(ganginfo.ProtectedFairShare, preemption.Draw{From: lead, GPUs: victimGPUs, MinRemaining: victimGPUs + ratio*gain})
 }
 
 // MayTakeTurn reports whether a gang may take a turn on another tenant's GPUs. It may if it would give them back, by
 // checkpointing or by ending within hours. It also may if its tenant is already owed all the GPU time that the gang
 // needs.
-func ReturnsTurn(e *state.Engine, pending *state.Pending) bool {
-	if Yields(&e.Config, pending) {
+func MayTakeTurn(e *state.Engine, pending *state.Pending) bool {
+	if CanBeReclaimed(&e.Config, pending) {
 		return true
 	}
-	owed := -pending.Tenant.Debt().GPUSeconds >= float64(pending.FewestGPUs())*pending.Shortest.Seconds()
-	return !pending.Spec.Pinned && (owed || pending.Shortest <= contract.LongestTurn+contract.MaxWait)
+	owed := -pending.Tenant.Debt().GPUSeconds >= float64(pending.FewestGPUs())*pending.MinRunTime.Seconds()
+	return !pending.Spec.Pinned && (owed || pending.MinRunTime <= contract.LongestTurn+contract.MaxWait)
 }

@@ -42,7 +42,7 @@ type Halt struct {
 // Another stop waits beyond the tier's grace in two cases: a hard stop would lose much more time, or the run's last
 // attempt also lost its work.
 func HaltFor(r *state.Run, t *state.Tier, optional bool, now time.Time, policy contract.Policy) Halt {
-	hard := Halt{contract.Hard, r.Unsaved(now), Grace(t)}
+	hard := Halt{contract.Hard, r.UnsavedTime(now), Grace(t)}
 	if !policy.Checkpoints(r.Spec) {
 		return hard
 	}

@@ -30,8 +30,8 @@ func (c *Claim) protectGuarantees(v *Verdict, r *state.Run, t *state.Tier) {
 		surchargeWeight := btoi(v.Ground == AsOwner && a.Surcharge > 0 && gangOwner.Covers(c.GPUs+gangOwner.Surcharge+entitlement.SurchargeOf(c.Engine, c.Gang)))
 		borrowed := c.budget(budgetKey{rule: ganginfo.ProtectedGuarantee, account: a, tier: t}, func() float64 {
 			h := entitlement.HoldingsOf(c.Engine, a)
-			return float64(h.DownTo(t) + surchargeWeight*h.Surcharge() - a.Guarantee())
+			return float64(h.GPUsDownTo(t) + surchargeWeight*h.Surcharge() - a.Guarantee())
 		})
-		v.draw(ganginfo.ProtectedGuarantee, preemption.Draw{From: borrowed, GPUs: float64(r.MinGPUsLost() + surchargeWeight*r.Surcharge()), Needs: 1})
+		v.draw(ganginfo.ProtectedGuarantee, preemption.Draw{From: borrowed, GPUs: float64(r.MinGPUsLost() + surchargeWeight*r.Surcharge()), MinRemaining: 1})
 	}
 }

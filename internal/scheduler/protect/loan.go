@@ -20,11 +20,11 @@ func MayRecall(e *state.Engine, r *state.Run, pending *state.Pending) bool {
 		return true
 	}
 	expected := !r.Loan.Until.IsZero() && r.Loan.Until.Sub(e.Now) <= e.Config.ReviewPeriod()
-	return expected && pending.Reservation != nil && pending.Reservation.Overlaps(r.Place) && (Passed(r, pending) || SavesInTime(e, r))
+	return expected && pending.Reservation != nil && pending.Reservation.Overlaps(r.Place) && (StartedOnReservation(r, pending) || SavesInTime(e, r))
 }
 
 // StartedOnReservation reports whether a run started on GPUs that the pending gang had reserved.
-func Passed(r *state.Run, pending *state.Pending) bool {
+func StartedOnReservation(r *state.Run, pending *state.Pending) bool {
 	return slices.Contains(r.Loan.Passed, pending.ID)
 }
 

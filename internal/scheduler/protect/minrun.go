@@ -31,7 +31,7 @@ func MinRunEnd(r *state.Run, c *contract.Config, now time.Time) time.Time {
 		return time.Time{}
 	}
 	every := r.Spec.Checkpoint.Every
-	trusted := every > 0 && (!c.ConfirmsStarts || r.Ran(now) < every)
+	trusted := every > 0 && (!c.ConfirmsStarts || r.TimeRunning(now) < every)
 	if !trusted && !r.ReportsSaves && r.Done == 0 && c.Reclaim != contract.ReclaimCheckpointable {
 		return time.Time{}
 	}
@@ -44,7 +44,7 @@ func hasCheckpoint(c *contract.Config, s *gang.Spec, done time.Duration) bool {
 }
 
 // CanBeReclaimed reports whether fair share can stop a gang, without a loss of work, once the gang has had its minimum run.
-func Yields(c *contract.Config, pending *state.Pending) bool {
+func CanBeReclaimed(c *contract.Config, pending *state.Pending) bool {
 	return c.Reclaims() && !pending.Spec.Pinned && hasCheckpoint(c, pending.Spec, pending.Done)
 }
 
@@ -54,9 +54,9 @@ func MinRunOf(c *contract.Config, pending *state.Pending) time.Duration {
 }
 
 // MinHoldTime returns how long a gang would hold its GPUs until it ends or can be reclaimed.
-func Commitment(c *contract.Config, pending *state.Pending) time.Duration {
-	whole := pending.Timing(time.Time{}).Startup(false) + pending.Shortest
-	if Yields(c, pending) {
+func MinHoldTime(c *contract.Config, pending *state.Pending) time.Duration {
+	whole := pending.Timing(time.Time{}).Startup(false) + pending.MinRunTime
+	if CanBeReclaimed(c, pending) {
 		return min(whole, MinRunOf(c, pending))
 	}
 	return whole

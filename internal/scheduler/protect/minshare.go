@@ -15,14 +15,14 @@ const explainMinShare = "is within its tier's min_share"
 // the run's GPUs for a turn.
 func (c *Claim) protectMinShare(v *Verdict, r *state.Run) {
 	surplus := entitlement.Of(c.Engine).Surplus(r.Tier, c.GPUs)
-	reviewed := c.UpTo >= ByMove
+	reviewed := c.MaxGround >= ByMove
 	switch {
-	case surplus >= r.Tier.Running, reviewed && c.blocksMoreThanShare(r):
+	case surplus >= r.Tier.RunningGPUs, reviewed && c.blocksMoreThanShare(r):
 	case c.Stuck && c.isShort():
-		v.Turn = surplus < r.MinGPUsLost()
+		v.TakesTurn = surplus < r.MinGPUsLost()
 	default:
 		b := c.budget(budgetKey{rule: ganginfo.ProtectedMinShare, tier: r.Tier}, func() float64 { return float64(surplus) })
-		v.draw(ganginfo.ProtectedMinShare, preemption.Draw{From: b, GPUs: float64(r.MinGPUsLost()), Needs: 1})
+		v.draw(ganginfo.ProtectedMinShare, preemption.Draw{From: b, GPUs: float64(r.MinGPUsLost()), MinRemaining: 1})
 	}
 }
 

@@ -17,7 +17,7 @@ const protectedRestarts = 2
 
 // SetProtection computes how long a new run is protected from preemption. The time counts from the first step, so
 // that a model load is not interrupted.
-func Protect(r *state.Run) {
+func SetProtection(r *state.Run) {
 	until := func(keepsLanes bool) int64 {
 		d := r.Slice
 		if r.Tier.ScaledProtection {
@@ -30,9 +30,9 @@ func Protect(r *state.Run) {
 
 // UpdateProtection recomputes a run's protection and reindexes the run. Call it after a change to the run's first
 // step, its tier or its model's load time.
-func Reprotect(r *state.Run) {
+func UpdateProtection(r *state.Run) {
 	r.Tier.RemoveRun(r)
-	Protect(r)
+	SetProtection(r)
 	r.Tier.AddRun(r)
 }
 
@@ -51,7 +51,7 @@ func restartCost(r *state.Run, keepsLanes bool) time.Duration {
 
 // limitProtection caps a protection at limit after the run claimed its GPUs. A tier's fixed protection is never shortened.
 func limitProtection(r *state.Run, until int64, limit time.Duration) int64 {
-	until = min(until, r.Claimed().Add(limit).UnixNano())
+	until = min(until, r.ClaimedAt().Add(limit).UnixNano())
 	if r.Tier.ScaledProtection {
 		return until
 	}
@@ -82,14 +82,14 @@ const leastLoss = 15 * time.Second
 func LostBy(r *state.Run, g contract.Gang, now time.Time) time.Duration {
 	// Some programs write a checkpoint at every start. A save therefore does not count as progress if the run did not
 	// report it, and it fell in both the first minute and the first half of the run.
-	startupOnly := r.Saved == r.Done && g.Done-r.Done < time.Minute && r.Ran(now) > 2*(g.Done-r.Done)
+	startupOnly := r.Saved == r.Done && g.Done-r.Done < time.Minute && r.TimeRunning(now) > 2*(g.Done-r.Done)
 	switch {
 	case g.Done > r.Done && !startupOnly:
 		return g.Lost
 	case r.Stop == nil || r.Stop.For == "":
 		return max(g.Lost, r.Lost)
 	}
-	return max(g.Lost, r.Lost, r.Ran(now), leastLoss)
+	return max(g.Lost, r.Lost, r.TimeRunning(now), leastLoss)
 }
 
 // ProtectedUntil returns when a tier's gangs may preempt the run, in Unix nanoseconds. It leaves time for a save
@@ -113,5 +113,5 @@ func ProtectedFrom(r *state.Run, t *state.Tier, at int64) bool {
 
 // StartProtectedUntil returns when a tier's gangs stop waiting for a run's overdue first step, and may preempt the run.
 func StartProtectedUntil(r *state.Run, from *state.Tier) time.Time {
-	return r.Claimed().Add(MaxWait(from))
+	return r.ClaimedAt().Add(MaxWait(from))
 }

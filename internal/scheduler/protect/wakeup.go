@@ -7,7 +7,7 @@ import (
 
 // AddProtectionEnds adds to wakeup the times at which a tier's blocked gangs get more possible victims. reclaims is
 // set if those gangs may also reclaim guaranteed GPUs. If onlyShape is not nil, gangs of other shapes are ignored.
-func AddProtections(wakeup *state.Wakeup, e *state.Engine, t *state.Tier, reclaims bool, onlyShape *shape.Shape) {
+func AddProtectionEnds(wakeup *state.Wakeup, e *state.Engine, t *state.Tier, reclaims bool, onlyShape *shape.Shape) {
 	if e.Config.Policy.NoPreemption || len(t.Preempts) == 0 && !reclaims {
 		return
 	}

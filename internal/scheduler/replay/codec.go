@@ -33,7 +33,7 @@ type Head struct {
 }
 
 // HasEarlierRules reports whether the file was recorded under earlier rules than the current ones.
-func (h *Head) Earlier() bool { return h.Revision < Revision }
+func (h *Head) HasEarlierRules() bool { return h.Revision < Revision }
 
 // Encode returns the head as a line of JSON.
 func (h *Head) Encode() ([]byte, error) { return encodeLine(h) }

@@ -88,12 +88,12 @@ func (f fields) roundTrip(t *testing.T, path string, text []byte) {
 	for n := 1; err == nil; n++ {
 		line, rest, _ := bytes.Cut(text, []byte("\n"))
 		original := append(slices.Clip(line), '\n')
-		if r.Head.Earlier() {
+		if r.Head.HasEarlierRules() {
 			original = removedFields.ReplaceAll(original, nil)
 			again = removedFields.ReplaceAll(again, nil)
 		}
 		// The head of an earlier revision has further fields that were removed, so it is not compared.
-		if !bytes.Equal(again, original) && (n > 1 || !r.Head.Earlier()) {
+		if !bytes.Equal(again, original) && (n > 1 || !r.Head.HasEarlierRules()) {
 			t.Fatalf("%s: line %d is\n%sand is written as\n%s", path, n, original, again)
 		}
 		text = rest
@@ -209,7 +209,7 @@ func twoGPUs(id, leaf string, change func(*cluster.Spec)) scheduler.NodeSet {
 	n := testNode(id)
 	n.Domains = []string{"s0", leaf}
 	n.GPUs = n.GPUs[:2]
-	n.Capacity = cluster.Room{CPUMHz: 8000, MemoryMiB: 1 << 20}
+	n.Capacity = cluster.Resources{CPUMHz: 8000, MemoryMiB: 1 << 20}
 	n.CoreMHz = 500
 	if change != nil {
 		change(&n)
@@ -255,7 +255,7 @@ func allEventKinds(t *testing.T) []byte {
 		n.Schedulable = false
 		n.State = client.NodeDraining
 		n.Why = "a drain was ordered in Nomad"
-		n.Foreign = cluster.Room{CPUMHz: 100, MemoryMiB: 100}
+		n.Foreign = cluster.Resources{CPUMHz: 100, MemoryMiB: 100}
 	}
 	loads := func(g *scheduler.Gang) {
 		saves(g)

@@ -32,7 +32,7 @@ var (
 )
 
 func testNode(id string) cluster.Spec {
-	s := cluster.Spec{ID: id, Name: id, Domains: []string{"l0"}, Schedulable: true, Capacity: cluster.Room{MemoryMiB: 1 << 20}}
+	s := cluster.Spec{ID: id, Name: id, Domains: []string{"l0"}, Schedulable: true, Capacity: cluster.Resources{MemoryMiB: 1 << 20}}
 	for i := range 8 {
 		s.GPUs = append(s.GPUs, cluster.GPU{UUID: fmt.Sprint(id, "/", i), Index: i, Model: "H100", MemoryMiB: 81559, Healthy: true})
 	}

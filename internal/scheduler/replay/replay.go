@@ -30,7 +30,7 @@ type Visitor func(Step) (more bool, err error)
 // decisions differ in any byte. For earlier rules, it applies the recorded decisions and sets r.Divergence. The
 // engine is then for queries only.
 func (r *Reader) Replay(visit Visitor) (*scheduler.Engine, error) {
-	if r.Head.Earlier() {
+	if r.Head.HasEarlierRules() {
 		return r.follow(visit)
 	}
 	e, err := scheduler.Restore(r.Head.Rules, r.Head.Snapshot)

@@ -324,7 +324,7 @@ const imminent = 15 * time.Minute
 
 // Cutoff returns the time before which a preemptor must respect reservations. That is its expected end, and at least
 // the imminent period from now.
-func (cal *Calendar) Binding(end int64) int64 { return max(end, cal.now.UnixNano()+int64(imminent)) }
+func (cal *Calendar) Cutoff(end int64) int64 { return max(end, cal.now.UnixNano()+int64(imminent)) }
 
 // BusyUntil returns when a GPU's current holder is expected to end, or 0 if it is free.
 func (tl *Timeline) BusyUntil(gpu int) int64 { return tl.busyUntil[gpu] }
@@ -334,12 +334,12 @@ func (cal *Calendar) Generation() uint64 { return cal.resets }
 
 // HideReserved marks the GPUs that are reserved before end as allocated, so that searches do not use them. Call it
 // within a cluster trial.
-func (cal *Calendar) Fence(end int64) {
-	cal.FenceWhere(func(r *Reservation) bool { return r.From < end })
+func (cal *Calendar) HideReserved(end int64) {
+	cal.HideReservedWhere(func(r *Reservation) bool { return r.From < end })
 }
 
 // HideReservedWhere marks the GPUs of the matching reservations as allocated. Call it within a cluster trial.
-func (cal *Calendar) FenceWhere(match func(*Reservation) bool) {
+func (cal *Calendar) HideReservedWhere(match func(*Reservation) bool) {
 	for _, r := range cal.reservations {
 		if !match(r) {
 			continue
@@ -371,7 +371,7 @@ func (r *Reservation) gpus() int {
 }
 
 // FreeGPUs counts the reservation's GPUs that are free now.
-func (r *Reservation) Free() int {
+func (r *Reservation) FreeGPUs() int {
 	return r.count(func(h Hold) cluster.Mask { return h.GPUs & h.Timeline.Node.Free() })
 }
 
@@ -393,7 +393,7 @@ func (r *Reservation) Overlaps(p gang.Placement) bool {
 }
 
 // SharesGPUs reports whether two reservations have a GPU in common.
-func (r *Reservation) Shares(o *Reservation) bool {
+func (r *Reservation) SharesGPUs(o *Reservation) bool {
 	return slices.ContainsFunc(r.Holds, func(h Hold) bool {
 		return slices.ContainsFunc(o.Holds, func(other Hold) bool { return h.Timeline == other.Timeline && h.GPUs&other.GPUs != 0 })
 	})

@@ -29,7 +29,7 @@ type slot struct {
 // Renew recomputes the start of a gang's closed reservation from the last decision, on the same GPUs. It returns nil
 // if the reservation is nil or not closed, or if the gang must choose its GPUs again.
 func (cal *Calendar) Renew(r *Reservation, sizes []placement.Size) *Reservation {
-	if r == nil || r.From != math.MinInt64 || r.Free() < r.Idle {
+	if r == nil || r.From != math.MinInt64 || r.FreeGPUs() < r.Idle {
 		return nil
 	}
 	if !slices.ContainsFunc(sizes, func(size placement.Size) bool {

@@ -37,7 +37,7 @@ func (tl *Timeline) HitsWindow(end int64) bool {
 
 // HideWindows marks the free GPUs of nodes that have a maintenance window before end as allocated. Call it within a
 // cluster trial.
-func (cal *Calendar) FenceWindows(end int64) {
+func (cal *Calendar) HideWindows(end int64) {
 	for _, tl := range cal.withWindows {
 		if free := tl.Node.Free(); free != 0 && tl.HitsWindow(end) {
 			cal.cluster.Allocate(tl.Node, free, gang.Need{})

@@ -71,7 +71,7 @@ func AssumedWake(load, wake time.Duration) time.Duration {
 }
 
 // SetTimes sets a shape's speed and its startup times.
-func (t *Models) Measure(s *Shape) {
+func (t *Models) SetTimes(s *Shape) {
 	s.Load = t.Load(gang.LoadKeyOfLaneKey(s.Lane))
 	s.Speed = t.configured[gang.ModelName(s.Model)].Speed
 	if !gang.KeepsWeights(s.Lane) {
@@ -86,7 +86,7 @@ func (t *Models) Measure(s *Shape) {
 
 // PricesLoads reports whether the price of an option includes model loads and evictions. That requires reservations
 // and backfill.
-func (t *Models) KeepsWarm() bool {
+func (t *Models) PricesLoads() bool {
 	return !t.policy.NoWarmPools && !t.policy.NoReservations && !t.policy.NoBackfill && (t.anyLoad || len(t.Learned) > 0)
 }
 
@@ -100,7 +100,7 @@ func (t *Models) LoadMatters(g contract.Gang) bool {
 	if c := g.Spec.Checkpoint; c != nil && g.Done > 0 && c.Restore+g.UploadTime >= load {
 		return false
 	}
-	return t.KeepsWarm() && !g.Spec.Warmup && g.Spec.Reuse != gang.ReuseNever &&
+	return t.PricesLoads() && !g.Spec.Warmup && g.Spec.Reuse != gang.ReuseNever &&
 		load > t.opening && load.Seconds() >= negligibleLoad*cmp.Or(g.Spec.Estimate, contract.DefaultEstimate).Seconds()
 }
 

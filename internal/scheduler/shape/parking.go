@@ -16,12 +16,12 @@ func FamilyOf(p cluster.Pool) cluster.Pool {
 
 // Parked reports whether any lane of a size has the shape's model parked.
 func (s *Shape) Parked(nodes *cluster.Cluster, size *placement.Size) bool {
-	return nodes.Parks() && nodes.ParkedCopies(s.Pool(size)) > 0
+	return nodes.HasParking() && nodes.ParkedCopies(s.Pool(size)) > 0
 }
 
 // AnyParked is Parked for any of the shape's sizes.
 func (s *Shape) AnyParked(nodes *cluster.Cluster) bool {
-	return nodes.Parks() && slices.ContainsFunc(s.Sizes, func(size placement.Size) bool { return s.Parked(nodes, &size) })
+	return nodes.HasParking() && slices.ContainsFunc(s.Sizes, func(size placement.Size) bool { return s.Parked(nodes, &size) })
 }
 
 // SetupOn returns the time to make one member's lane ready for a shape's model.
@@ -29,7 +29,7 @@ func (s *Shape) SetupOn(n *cluster.Node, gpus cluster.Mask, now time.Time) time.
 	if n.Warm(s.Lane, gpus) {
 		return 0
 	}
-	if l := n.Lane(gpus); l != nil && l.Switches(s.Lane, gpus) {
+	if l := n.Lane(gpus); l != nil && l.CanSwitchTo(s.Lane, gpus) {
 		return s.SwitchTime(l.RAM, now)
 	}
 	return s.Load

@@ -209,7 +209,7 @@ func domainPath(d *cluster.Domain) string {
 func (f Feasibility) describeSets(within cluster.Subsets) string {
 	var parts []string
 	for _, s := range within {
-		if s.Excludes() == 0 {
+		if s.ExcludedNodes() == 0 {
 			continue
 		}
 		members := 0

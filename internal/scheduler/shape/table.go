@@ -44,7 +44,7 @@ func (t *Table) Of(g contract.Gang) (*Shape, error) {
 		return known, nil
 	}
 	sh := &Shape{Key: key, Model: s.Model, Lane: lane, LoadMatters: loadMatters, Warmup: s.Warmup}
-	t.models.Measure(sh)
+	t.models.SetTimes(sh)
 	var refused error
 	for _, n := range gpus {
 		switch r, err := t.Request(g, n); {

@@ -20,9 +20,9 @@ func (e *Engine) ResetCalendar() {
 }
 
 // HideUnavailable marks the GPUs that are reserved or in maintenance before until as allocated. Call it within a cluster trial.
-func (e *Engine) Fence(until int64) {
-	e.Calendar.Fence(until)
-	e.Calendar.FenceWindows(until)
+func (e *Engine) HideUnavailable(until int64) {
+	e.Calendar.HideReserved(until)
+	e.Calendar.HideWindows(until)
 }
 
 // ObstacleTo returns the reservation or maintenance window in the way of a placement, if any.
@@ -59,4 +59,4 @@ func findUsableModels(e *Engine, s *shape.Shape) (models []string) {
 }
 
 // Unrunnable reports whether the usable nodes could not run a shape even if they were idle.
-func (e *Engine) Stuck(s *shape.Shape) bool { return len(e.UsableModels(s)) == 0 }
+func (e *Engine) Unrunnable(s *shape.Shape) bool { return len(e.UsableModels(s)) == 0 }

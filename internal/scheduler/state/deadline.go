@@ -18,8 +18,8 @@ func (p *Pending) FirstStepBy() time.Time {
 
 // MissedTargets counts how many of its two targets, target_wait and the deadline, the gang would miss with the given
 // first step and end.
-func (p *Pending) Misses(firstStep, end time.Time) int {
-	return btoi(After(firstStep, p.FirstStepBy())) + btoi(After(end, contract.DeadlineOf(p.Spec)))
+func (p *Pending) MissedTargets(firstStep, end time.Time) int {
+	return btoi(Exceeds(firstStep, p.FirstStepBy())) + btoi(Exceeds(end, contract.DeadlineOf(p.Spec)))
 }
 
 // LatestStart is the last time, in Unix nanoseconds, at which a gang could start and still meet its target_wait or
@@ -42,7 +42,7 @@ func (p *Pending) latestStarts() (out []LatestStart) {
 		out = append(out, LatestStart{by.UnixNano(), p})
 	}
 	if by := contract.DeadlineOf(p.Spec); !by.IsZero() {
-		out = append(out, LatestStart{by.Add(-p.Shortest).UnixNano(), p})
+		out = append(out, LatestStart{by.Add(-p.MinRunTime).UnixNano(), p})
 	}
 	return out
 }

@@ -19,8 +19,8 @@ import (
 type Engine struct {
 	Config contract.Config
 	// HasQuotas is set if any tenant or organization has a max_gpus.
-	Capped bool
-	Now    time.Time
+	HasQuotas bool
+	Now       time.Time
 
 	Cluster  *cluster.Cluster
 	Placer   *placement.Placer
@@ -29,15 +29,15 @@ type Engine struct {
 	Ledger   *fairshare.Ledger
 	Pools    *warmpool.Planner
 
-	Tiers   []*Tier // sorted by priority, highest first
-	Models  *shape.Models
-	Shapes  *shape.Table
-	Queue   *Queue
-	Runs    *RunTable
-	Plans   *PlanTable
-	Holds   quotaHolds
-	Windows *Maintenance
-	Cache   cache
+	Tiers      []*Tier // sorted by priority, highest first
+	Models     *shape.Models
+	Shapes     *shape.Table
+	Queue      *Queue
+	Runs       *RunTable
+	Plans      *PlanTable
+	QuotaHolds quotaHolds
+	Windows    *Maintenance
+	Cache      cache
 
 	Step Step
 
@@ -48,7 +48,7 @@ type Engine struct {
 // New returns the state of an engine with the given nodes, and no gangs or tiers.
 func New(c contract.Config, nodes *cluster.Cluster) *Engine {
 	e := &Engine{Config: c, Cluster: nodes, Ledger: fairshare.NewLedger(c.Organizations, c.Tenants, c.HalfLife), Plans: &PlanTable{}}
-	e.Holds.Config = &e.Config
+	e.QuotaHolds.Config = &e.Config
 	e.Placer = placement.New(nodes, placement.Options{LaneOpening: c.Opening, FirstFit: c.Policy.NoTopology})
 	e.Calendar = reservation.NewCalendar(nodes, e.Placer)
 	e.Selector = preemption.NewSelector(nodes, e.Placer, e.Calendar)

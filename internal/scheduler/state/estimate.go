@@ -24,7 +24,7 @@ func (r *Run) NextEnd(now time.Time) time.Time {
 			next = min(next, r.Spec.MaxRun)
 		}
 		r.Estimate = next
-		r.Paced = false
+		r.EstimateFromProgress = false
 	}
 	return r.ExpectedEnd()
 }
@@ -38,8 +38,8 @@ func (e *Engine) ExtendOverruns() {
 }
 
 // EndIsGuessed reports whether a run's expected end is based only on its age, because it has no estimate or has overrun it.
-func (r *Run) Guessed(now time.Time) bool {
-	return !r.Paced && r.Stop == nil && (r.Spec.Estimate == 0 && r.Spec.MaxRun == 0 || r.Overran(now))
+func (r *Run) EndIsGuessed(now time.Time) bool {
+	return !r.EstimateFromProgress && r.Stop == nil && (r.Spec.Estimate == 0 && r.Spec.MaxRun == 0 || r.Overran(now))
 }
 
 // Overran reports whether a run has exceeded its stated estimate.
@@ -51,7 +51,7 @@ func (e *Engine) ExtendGuesses() {
 		return
 	}
 	for _, r := range slices.Clone(e.Runs.ByEnd) {
-		if estimate := contract.ByAge(r.Spec, r.Estimate, r.Progress(e.PeriodStart())); r.Guessed(e.Now) && estimate > r.Estimate {
+		if estimate := contract.ExtendByAge(r.Spec, r.Estimate, r.Progress(e.PeriodStart())); r.EndIsGuessed(e.Now) && estimate > r.Estimate {
 			r.Estimate = estimate
 			e.Runs.Reestimate(r, e.Now)
 			e.Step.RecordOverrun(r)

@@ -59,7 +59,7 @@ type QuotaHold struct {
 	Window time.Duration
 	// SameTenantWindow replaces Window for gangs with the same tenant and tier as Gang. They may delay Gang until it
 	// has waited for MaxWait.
-	OwnWindow time.Duration
+	SameTenantWindow time.Duration
 }
 
 // quotaHolds holds the quota holds by tenant or organization, and the configuration needed to apply them.

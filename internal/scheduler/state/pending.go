@@ -25,7 +25,7 @@ type Pending struct {
 
 	// Estimate covers the whole run, at the preferred size and a relative speed of 1. MinRunTime is a lower bound on
 	// the remaining run time, at any size and on any GPU model.
-	Estimate, Shortest time.Duration
+	Estimate, MinRunTime time.Duration
 	// ReviewedAt is the time of the gang's last review (preempt.Review). Draining is set if that review reserved GPUs
 	// whose runs the gang will displace.
 	ReviewedAt time.Time
@@ -36,14 +36,14 @@ type Pending struct {
 	// ExpectedStart is when the gang should get its GPUs. It is set only if the gang is the first that waits for a quota.
 	ExpectedStart time.Time
 	// TimeAsHead is how long the gang has been the first blocked gang of its tier.
-	Leading time.Duration
+	TimeAsHead time.Duration
 	// OrgHeadSince is when the gang became its organization's first blocked gang within a guarantee. It is zero for
 	// other gangs.
-	OrgLeaderSince time.Time
+	OrgHeadSince time.Time
 	// OvertakenByGPUs counts the GPUs held by later gangs of the same organization that backfilled past this gang.
-	Passed int
+	OvertakenByGPUs int
 	// TakenBy is the ID of the last order.Ordering that yielded the gang. An Ordering yields each gang only once.
-	Turn uint64
+	TakenBy uint64
 
 	// Reservation is the gang's reservation from the current or the last decision, or nil.
 	Reservation *reservation.Reservation
@@ -60,11 +60,11 @@ func (p *Pending) Queued() bool { return p != nil && p.Subqueue != nil }
 func (p *Pending) SetShape(s *shape.Shape) {
 	p.Shape = s
 	p.Sizes = s.SizesFor(p.Spec)
-	p.Shortest = p.ShortestRun()
+	p.MinRunTime = p.ComputeMinRunTime()
 }
 
 // MinRunTimeAt returns a lower bound on the remaining run time at a size.
-func (p *Pending) ShortestAt(size *placement.Size) time.Duration {
+func (p *Pending) MinRunTimeAt(size *placement.Size) time.Duration {
 	speed := 1.0
 	for _, v := range p.Shape.Speed {
 		speed = max(speed, v)
@@ -73,10 +73,10 @@ func (p *Pending) ShortestAt(size *placement.Size) time.Duration {
 }
 
 // ComputeMinRunTime returns the current value for MinRunTime.
-func (p *Pending) ShortestRun() time.Duration {
+func (p *Pending) ComputeMinRunTime() time.Duration {
 	shortest := time.Duration(math.MaxInt64)
 	for i := range p.Sizes {
-		shortest = min(shortest, p.ShortestAt(&p.Sizes[i]))
+		shortest = min(shortest, p.MinRunTimeAt(&p.Sizes[i]))
 	}
 	return shortest
 }
@@ -106,9 +106,9 @@ func (p *Pending) FewestGPUs() int {
 
 // ResetPosition drops the position that a gang earned as its tier's first blocked gang.
 func (p *Pending) ResetPosition() {
-	p.Leading = 0
-	if p.Tier.Kept == p {
-		p.Tier.Kept = nil
+	p.TimeAsHead = 0
+	if p.Tier.StickyHead == p {
+		p.Tier.StickyHead = nil
 	}
 }
 
@@ -156,10 +156,10 @@ func (p *Pending) Startup(holds []reservation.Hold, now time.Time) time.Duration
 }
 
 // IsOrgHead reports whether the gang is its organization's first blocked gang within a guarantee.
-func (p *Pending) LeadsOrganization() bool { return !p.OrgLeaderSince.IsZero() }
+func (p *Pending) IsOrgHead() bool { return !p.OrgHeadSince.IsZero() }
 
 // SetPlan sets the plan for which the gang waits, or nil.
 func (p *Pending) SetPlan(plan *Plan) {
 	p.Plan = plan
-	p.Flag()
+	p.InvalidateWaitReason()
 }

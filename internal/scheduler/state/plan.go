@@ -17,24 +17,24 @@ import (
 type Plan struct {
 	Owner gang.ID
 	// Resizes is set if the owner is running, and will continue at another size or on other GPUs.
-	Resizes  bool
-	Phase    Phase // the rule under which the owner was evaluated
-	Loan     Loan  // the loan under which the owner will start
-	Target   *placement.Result
-	Holds    []reservation.Hold
-	Victims  []*Run
-	Made, By time.Time // the start and the end of the grace period
+	Resizes             bool
+	Phase               Phase // the rule under which the owner was evaluated
+	Loan                Loan  // the loan under which the owner will start
+	Target              *placement.Result
+	Holds               []reservation.Hold
+	Victims             []*Run
+	CreatedAt, GraceEnd time.Time // the start and the end of the grace period
 	// Tenant is the owner's account, and AddedGPUs is the number of GPUs that the account will gain.
-	Tenant *fairshare.Account
-	More   int
+	Tenant    *fairshare.Account
+	AddedGPUs int
 }
 
 // LoanAt returns the loan under which the owner starts at now. The time that the victims took to save does not count
 // against the loan.
 func (p *Plan) LoanAt(now time.Time) Loan {
 	l := p.Loan
-	if l.Lender != "" && !p.Made.IsZero() {
-		l.Due = l.Due.Add(now.Sub(p.Made))
+	if l.Lender != "" && !p.CreatedAt.IsZero() {
+		l.Due = l.Due.Add(now.Sub(p.CreatedAt))
 	}
 	return l
 }
@@ -68,14 +68,14 @@ type PlanTable struct {
 
 // Add counts a plan's GPUs against its tenant's quota until it is removed.
 func (t *PlanTable) Add(p *Plan) {
-	p.Tenant.AddPlanned(p.More)
+	p.Tenant.AddPlanned(p.AddedGPUs)
 	t.All = append(t.All, p)
 }
 
 // Remove drops a plan. w is its pending owner, or nil.
 func (t *PlanTable) Remove(p *Plan, pending *Pending) {
 	if at := slices.Index(t.All, p); at >= 0 {
-		p.Tenant.AddPlanned(-p.More)
+		p.Tenant.AddPlanned(-p.AddedGPUs)
 		t.All = slices.Delete(t.All, at, at+1)
 	}
 	if pending != nil && pending.Plan == p {

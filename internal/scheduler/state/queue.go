@@ -21,11 +21,11 @@ type Queue struct {
 	// Uploading lists the gangs that can start nowhere until their checkpoint upload ends, sorted by arrival.
 	Uploading []*Pending
 	// OrgHeads lists each organization's first blocked gang within a guarantee, as of the last pass.
-	OrgLeaders []*Pending
+	OrgHeads []*Pending
 	// unresolved is set if a gang may have an unresolved shape.
 	unresolved bool
 	// LastOrderingID is the ID of the newest order.Ordering, an iterator over this queue.
-	Orderings uint64
+	LastOrderingID uint64
 }
 
 func newQueue(shapes *shape.Table) *Queue {

@@ -28,11 +28,11 @@ type Run struct {
 	Tenant  *fairshare.Account
 	Shape   *shape.Shape
 
-	Place gang.Placement
-	Size  placement.Size
-	GPU   string  // the GPU model
-	Seats []*Seat // indexed by member; an entry is nil if the member was released or never known
-	Held  int     // the number of seats that are not released
+	Place     gang.Placement
+	Size      placement.Size
+	GPU       string  // the GPU model
+	Seats     []*Seat // indexed by member; an entry is nil if the member was released or never known
+	HeldSeats int     // the number of seats that are not released
 
 	// Began is when the run got its GPUs. Ready is when it took, or is expected to take, its first step.
 	Began, Ready time.Time
@@ -57,7 +57,7 @@ type Run struct {
 	// neither reclaimed nor moved until it has run for twice that time. A later checkpoint can lower the value.
 	UnsavedAfter time.Duration
 	// EstimateFromProgress is set if Estimate comes from the run's reported progress.
-	Paced bool
+	EstimateFromProgress bool
 
 	// Slice is how long the run is protected if it went ahead of higher tiers.
 	Slice time.Duration
@@ -123,12 +123,12 @@ func (r *Run) Overtake(pending *Pending) {
 		return
 	}
 	r.Tenant.AddBackfilled(r.Size.GPUs() * btoi(len(r.Overtook) == 0))
-	pending.Passed += r.Size.GPUs()
+	pending.OvertakenByGPUs += r.Size.GPUs()
 	r.Overtook = append(r.Overtook, pending)
 }
 
 // ClaimedAt returns when the run's GPUs became unavailable to other gangs.
-func (r *Run) Claimed() time.Time { return r.Began.Add(-r.Handover) }
+func (r *Run) ClaimedAt() time.Time { return r.Began.Add(-r.Handover) }
 
 // HeldGPUs counts the GPUs that the run has not released.
 func (r *Run) HeldGPUs() (gpus int) {
@@ -144,24 +144,24 @@ func (r *Run) HeldGPUs() (gpus int) {
 func (r *Run) Loading(now time.Time) bool { return r.Cold && now.Before(r.Ready) }
 
 // TimeRunning returns the time since the run's first step.
-func (r *Run) Ran(now time.Time) time.Duration { return max(0, now.Sub(r.Ready)) }
+func (r *Run) TimeRunning(now time.Time) time.Duration { return max(0, now.Sub(r.Ready)) }
 
 // Progress returns the completed run time, at the preferred size and speed 1.
 func (r *Run) Progress(now time.Time) time.Duration {
-	return r.Done + time.Duration(float64(r.Ran(now))*r.Rate)
+	return r.Done + time.Duration(float64(r.TimeRunning(now))*r.Rate)
 }
 
 // UnsavedTime returns how long the run has run since its last checkpoint.
-func (r *Run) Unsaved(now time.Time) time.Duration {
+func (r *Run) UnsavedTime(now time.Time) time.Duration {
 	switch c := r.Spec.Checkpoint; {
 	case c == nil:
-		return r.Ran(now) + time.Duration(float64(r.Done)/r.Rate)
+		return r.TimeRunning(now) + time.Duration(float64(r.Done)/r.Rate)
 	case r.ReportsSaves:
 		return time.Duration(float64(r.Progress(now)-r.Saved) / r.Rate)
 	case c.Every == 0:
-		return r.Ran(now)
+		return r.TimeRunning(now)
 	default:
-		return r.Ran(now) % c.Every
+		return r.TimeRunning(now) % c.Every
 	}
 }
 
@@ -174,7 +174,7 @@ func (r *Run) ExpectedEnd() time.Time {
 func (r *Run) SaveTime() time.Duration { return max(r.Spec.Checkpoint.Cost, r.SaveCost) }
 
 // FirstStepOverdue reports whether the run should have reported its first step by now, but has not.
-func (r *Run) Starting(c *contract.Config, now time.Time) bool {
+func (r *Run) FirstStepOverdue(c *contract.Config, now time.Time) bool {
 	return c.ConfirmsStarts && r.Unconfirmed && !now.Before(r.Ready)
 }
 
@@ -240,7 +240,7 @@ func (r *Run) HasLane(lanes cluster.Lanes) bool {
 func (r *Run) UnreservedGPUs(cal *reservation.Calendar) (gpus int) {
 	for _, s := range r.Seats {
 		if s != nil {
-			gpus += (s.GPUs &^ cal.Timeline(s.Node).ReservedBefore(cal.Binding(0))).Count()
+			gpus += (s.GPUs &^ cal.Timeline(s.Node).ReservedBefore(cal.Cutoff(0))).Count()
 		}
 	}
 	return gpus

@@ -97,10 +97,10 @@ func (t *RunTable) Occupy(seat contract.Seat, r *Run, h preemption.Holding, unti
 	t.calendar.SetUntil(h.Node, h.GPUs, until)
 	if r != nil {
 		r.Seats[seat.Member] = s
-		r.Held++
+		r.HeldSeats++
 		r.Tenant.AddRunning(gpus)
 		s.SetSurcharge(Surcharge(h.Node, gpus, h.Need))
-		r.Tier.Running += gpus
+		r.Tier.RunningGPUs += gpus
 	}
 }
 
@@ -128,15 +128,15 @@ func (t *RunTable) Release(seat contract.Seat, now time.Time) bool {
 		s.Node.SetWarm("", s.GPUs, 0) // the load was interrupted
 	}
 	for _, pending := range r.Overtook {
-		pending.Passed -= gpus
+		pending.OvertakenByGPUs -= gpus
 	}
 	r.Tenant.AddBackfilled(-gpus * btoi(len(r.Overtook) > 0))
 	r.Tenant.AddRunning(-gpus)
 	s.SetSurcharge(0)
-	r.Tier.Running -= gpus
+	r.Tier.RunningGPUs -= gpus
 	r.Seats[seat.Member] = nil
-	r.Held--
-	if r.Held == 0 {
+	r.HeldSeats--
+	if r.HeldSeats == 0 {
 		t.remove(r)
 	}
 	return true
@@ -162,7 +162,7 @@ func (t *RunTable) LastAttempt(id gang.ID) *Run { return cmp.Or(t.ByID[id], t.Pr
 // Of yields the runs of a tenant or organization, in no order.
 func (t *RunTable) Of(a *fairshare.Account) iter.Seq[*Run] {
 	return func(yield func(*Run) bool) {
-		tenants := a.Members()
+		tenants := a.Tenants()
 		if tenants == nil {
 			tenants = []*fairshare.Account{a}
 		}
@@ -226,7 +226,7 @@ func (h *endHeap) Pop() any {
 
 // VacantHolding returns the node, GPUs and resources that a member would hold. It returns an error if the node is
 // unknown, or if the seat or the GPUs are taken.
-func (t *RunTable) Vacant(seat contract.Seat, m gang.Member, need gang.Need) (h preemption.Holding, err error) {
+func (t *RunTable) VacantHolding(seat contract.Seat, m gang.Member, need gang.Need) (h preemption.Holding, err error) {
 	h = preemption.Holding{Node: t.cluster.Node(m.Node), GPUs: cluster.MaskOf(m.GPUs), Need: need}
 	switch {
 	case t.Seats[seat] != nil:

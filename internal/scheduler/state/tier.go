@@ -15,17 +15,17 @@ import (
 // Tier is a priority class with its pending and running gangs.
 type Tier struct {
 	contract.Tier
-	Rank int // the position in Engine.Tiers; 0 is the highest priority
+	Index int // the position in Engine.Tiers; 0 is the highest priority
 	// QuotaHolds points to Engine.QuotaHolds, so that a gang's quotas can be checked without the engine.
-	Holds *quotaHolds
+	QuotaHolds *quotaHolds
 
 	// The tier indexes its pending gangs twice: TenantLines groups them by tenant, and ShapeClasses by shape.
-	Lines   []*Line  // sorted by tenant name
-	Classes []*Class // sorted by Shape.Key
-	Queued  int
+	TenantLines  []*TenantLine // sorted by tenant name
+	ShapeClasses []*ShapeClass // sorted by Shape.Key
+	QueuedGangs  int
 
-	Running int         // the GPUs that the tier's runs hold
-	groups  []*RunGroup // the preemptible runs, sorted by pool
+	RunningGPUs int         // the GPUs that the tier's runs hold
+	groups      []*RunGroup // the preemptible runs, sorted by pool
 
 	// Credit is in GPU-seconds. The tier earns it while it waits below its min_share, and spends it while it runs
 	// above that share. Enough credit lets it start a gang that is wider than the share.
@@ -39,64 +39,64 @@ type Tier struct {
 	Peaks []Peak
 	// Head is the tier's first blocked gang. StickyHead is a gang that has been the head for so long that it stays
 	// first, regardless of fair share. Either may be nil.
-	Leader, Kept *Pending
+	Head, StickyHead *Pending
 }
 
 // TenantLine holds one tenant's pending gangs in a tier, sorted by arrival.
-type Line struct {
+type TenantLine struct {
 	Tenant *fairshare.Account
 	queue.Queue[*Pending]
-	Deadlines DeadlineIndex
-	GPUs      int // the total of the gangs that are not suspended
+	Deadlines     DeadlineIndex
+	RequestedGPUs int // the total of the gangs that are not suspended
 	// CursorOwner is the ID of the order.Ordering that last moved the cursor of the embedded Queue. Any other
-	// Ordering must rewind the cursor first.
-	Ordering uint64
+	// CursorOwner must rewind the cursor first.
+	CursorOwner uint64
 }
 
 // ShapeClass holds a tier's pending gangs of one shape, sorted by arrival. They all fit on the same GPUs, so one
 // search covers them all.
-type Class struct {
+type ShapeClass struct {
 	Shape *shape.Shape
 	Tier  *Tier
 	queue.Queue[*Pending]
-	Subqueues []*Subqueue // sorted by tenant name
-	GPUs      int         // the total of the gangs that are not suspended
-	Wait      classWait   // why the class's gangs are pending
+	Subqueues     []*Subqueue // sorted by tenant name
+	RequestedGPUs int         // the total of the gangs that are not suspended
+	SharedReason  classWait   // why the class's gangs are pending
 }
 
 // Subqueue holds a tier's pending gangs that have both the same tenant and the same shape, sorted by arrival.
 type Subqueue struct {
-	Class  *Class
+	Class  *ShapeClass
 	Tenant *fairshare.Account
 	queue.Queue[*Pending]
-	GPUs int // the total of the gangs that are not suspended
+	RequestedGPUs int // the total of the gangs that are not suspended
 	// When one of these gangs exceeds its quota, the pass skips the others too. SkippedBy is the ID of that pass's
 	// order.Ordering. The pass still evaluates the gangs whose run time is below MinSkippedRunTime, because they may
 	// end before a quota hold is due. MinSkippedRunTime is half the run time of the last gang that failed.
-	Skipped     uint64
-	SkippedFrom time.Duration
-	Wait        TenantWait
+	SkippedBy         uint64
+	MinSkippedRunTime time.Duration
+	TenantReason      TenantWait
 }
 
 // FindLine returns the index of a tenant's line, and whether it has one.
 func (t *Tier) FindLine(tenant string) (int, bool) {
-	return slices.BinarySearchFunc(t.Lines, tenant, func(l *Line, name string) int { return cmp.Compare(l.Tenant.Name, name) })
+	return slices.BinarySearchFunc(t.TenantLines, tenant, func(l *TenantLine, name string) int { return cmp.Compare(l.Tenant.Name, name) })
 }
 
-func (c *Class) findSubqueue(tenant string) (int, bool) {
+func (c *ShapeClass) findSubqueue(tenant string) (int, bool) {
 	return slices.BinarySearchFunc(c.Subqueues, tenant, func(s *Subqueue, name string) int { return cmp.Compare(s.Tenant.Name, name) })
 }
 
 // findOrAddClass returns the class of a shape, and adds one if the tier has none.
-func (t *Tier) findOrAddClass(s *shape.Shape) *Class {
-	at, _ := slices.BinarySearchFunc(t.Classes, s.Key, func(c *Class, key string) int { return cmp.Compare(c.Shape.Key, key) })
-	for ; at < len(t.Classes) && t.Classes[at].Shape.Key == s.Key; at++ {
-		if t.Classes[at].Shape == s {
-			return t.Classes[at]
+func (t *Tier) findOrAddClass(s *shape.Shape) *ShapeClass {
+	at, _ := slices.BinarySearchFunc(t.ShapeClasses, s.Key, func(c *ShapeClass, key string) int { return cmp.Compare(c.Shape.Key, key) })
+	for ; at < len(t.ShapeClasses) && t.ShapeClasses[at].Shape.Key == s.Key; at++ {
+		if t.ShapeClasses[at].Shape == s {
+			return t.ShapeClasses[at]
 		}
 	}
-	t.Classes = slices.Insert(t.Classes, at, &Class{Shape: s, Tier: t})
-	return t.Classes[at]
+	t.ShapeClasses = slices.Insert(t.ShapeClasses, at, &ShapeClass{Shape: s, Tier: t})
+	return t.ShapeClasses[at]
 }
 
 // requestedGPUs returns the GPUs that the gang adds to the totals of its line, class and subqueue.
@@ -111,11 +111,11 @@ func (p *Pending) requestedGPUs() int {
 func (t *Tier) Insert(pending *Pending) {
 	at, found := t.FindLine(pending.Tenant.Name)
 	if !found {
-		t.Lines = slices.Insert(t.Lines, at, &Line{Tenant: pending.Tenant})
+		t.TenantLines = slices.Insert(t.TenantLines, at, &TenantLine{Tenant: pending.Tenant})
 	}
-	t.Lines[at].Insert(pending.Seq, pending, pending.Shortest)
-	t.Lines[at].Deadlines.insert(pending)
-	t.Lines[at].GPUs += pending.requestedGPUs()
+	t.TenantLines[at].Insert(pending.Seq, pending, pending.MinRunTime)
+	t.TenantLines[at].Deadlines.insert(pending)
+	t.TenantLines[at].RequestedGPUs += pending.requestedGPUs()
 
 	c := t.findOrAddClass(pending.Shape)
 	at, found = c.findSubqueue(pending.Tenant.Name)
@@ -123,43 +123,43 @@ func (t *Tier) Insert(pending *Pending) {
 		c.Subqueues = slices.Insert(c.Subqueues, at, &Subqueue{Class: c, Tenant: pending.Tenant})
 	}
 	pending.Subqueue = c.Subqueues[at]
-	pending.Subqueue.Insert(pending.Seq, pending, pending.Shortest)
-	c.Insert(pending.Seq, pending, pending.Shortest)
-	c.GPUs += pending.requestedGPUs()
-	pending.Subqueue.GPUs += pending.requestedGPUs()
+	pending.Subqueue.Insert(pending.Seq, pending, pending.MinRunTime)
+	c.Insert(pending.Seq, pending, pending.MinRunTime)
+	c.RequestedGPUs += pending.requestedGPUs()
+	pending.Subqueue.RequestedGPUs += pending.requestedGPUs()
 
-	t.Queued++
-	pending.Flag()
+	t.QueuedGangs++
+	pending.InvalidateWaitReason()
 }
 
 // Remove undoes Insert.
 func (t *Tier) Remove(pending *Pending) {
 	at, _ := t.FindLine(pending.Tenant.Name)
-	l := t.Lines[at]
+	l := t.TenantLines[at]
 	l.Deadlines.remove(pending)
-	l.GPUs -= pending.requestedGPUs()
+	l.RequestedGPUs -= pending.requestedGPUs()
 	l.Remove(pending.Seq)
 	if len(l.All()) == 0 {
-		t.Lines = slices.Delete(t.Lines, at, at+1)
+		t.TenantLines = slices.Delete(t.TenantLines, at, at+1)
 	}
 
-	pending.Wait.Flagged = false
+	pending.Wait.Stale = false
 	subqueue := pending.Subqueue
 	c := pending.Subqueue.Class
 	pending.Subqueue = nil
 	c.Remove(pending.Seq)
-	c.GPUs -= pending.requestedGPUs()
-	subqueue.GPUs -= pending.requestedGPUs()
+	c.RequestedGPUs -= pending.requestedGPUs()
+	subqueue.RequestedGPUs -= pending.requestedGPUs()
 	subqueue.Remove(pending.Seq)
 	if len(subqueue.All()) == 0 {
 		at, _ = c.findSubqueue(pending.Tenant.Name)
 		c.Subqueues = slices.Delete(c.Subqueues, at, at+1)
 	}
 	if len(c.Subqueues) == 0 {
-		t.Classes = slices.DeleteFunc(t.Classes, func(o *Class) bool { return o == c })
+		t.ShapeClasses = slices.DeleteFunc(t.ShapeClasses, func(o *ShapeClass) bool { return o == c })
 	}
 
-	t.Queued--
+	t.QueuedGangs--
 }
 
 // Outranks reports whether the tier may preempt a run by priority.
@@ -177,10 +177,10 @@ func (e *Engine) Tier(name string) *Tier {
 
 // EnsureTier returns a gang's tier, or nil if that is unknown. If the gang was accepted under a tier that has since
 // been removed, it recreates that tier at the lowest priority.
-func (e *Engine) TierFor(g contract.Gang) *Tier {
+func (e *Engine) EnsureTier(g contract.Gang) *Tier {
 	t := e.Tier(g.Spec.Tier)
 	if t == nil && g.Accepted {
-		t = &Tier{Tier: contract.Tier{Name: g.Spec.Tier}, Rank: len(e.Tiers), Holds: &e.Holds}
+		t = &Tier{Tier: contract.Tier{Name: g.Spec.Tier}, Index: len(e.Tiers), QuotaHolds: &e.QuotaHolds}
 		e.Tiers = append(e.Tiers, t)
 	}
 	return t

@@ -20,8 +20,8 @@ func Later(a, b time.Time) time.Time {
 	return a
 }
 
-// After reports whether a time exceeds a limit. The zero time is no limit.
-func After(at, limit time.Time) bool { return !limit.IsZero() && at.After(limit) }
+// Exceeds reports whether a time exceeds a limit. The zero time is no limit.
+func Exceeds(at, limit time.Time) bool { return !limit.IsZero() && at.After(limit) }
 
 // TimeUntil returns the time from now until at, rounded to seconds for messages.
 func TimeUntil(at, now time.Time) time.Duration { return max(0, at.Sub(now)).Round(time.Second) }

@@ -15,7 +15,7 @@ type Obstacle struct {
 type WaitState struct {
 	Obstacle
 	// Shared is set if the gang has the same reason as its ShapeClass. Stale is set if the reason must be recomputed.
-	Shared, Flagged bool
+	Shared, Stale bool
 	// Position is the gang's queue position, from 1, as of the last call to order.QueueOrder.
 	Position int
 }
@@ -25,21 +25,21 @@ type WaitState struct {
 type classWait struct {
 	Obstacle
 	// LostToOtherTenant is set if the field of that name is set for any tenant of the class.
-	Lost    bool
-	Flagged []*Pending
+	LostToOtherTenant bool
+	StaleGangs        []*Pending
 }
 
 // TenantWait holds the wait reasons that apply to one tenant's gangs in a ShapeClass. They override the class's reason.
 type TenantWait struct {
 	// LostToOtherTenant is set if the gangs would have fitted, but another tenant of their tier took the GPUs.
-	Lost      bool
-	OverQuota bool
+	LostToOtherTenant bool
+	OverQuota         bool
 }
 
 // InvalidateWaitReason marks the gang's wait reason as stale, so that it is recomputed after the decision.
-func (p *Pending) Flag() {
-	if q := p.Subqueue; q != nil && !p.Wait.Flagged {
-		q.Class.Wait.Flagged = append(q.Class.Wait.Flagged, p)
-		p.Wait.Flagged = true
+func (p *Pending) InvalidateWaitReason() {
+	if q := p.Subqueue; q != nil && !p.Wait.Stale {
+		q.Class.SharedReason.StaleGangs = append(q.Class.SharedReason.StaleGangs, p)
+		p.Wait.Stale = true
 	}
 }

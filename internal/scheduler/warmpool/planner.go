@@ -148,7 +148,7 @@ func atTier(lanes []float64, tierIndex int) float64 {
 // CanSpareLane reports whether a pool can give a lane to another model's gang in a tier. The pool keeps enough lanes
 // for the demand of that tier and the higher ones. It also keeps some headroom, so that noise alone moves few lanes.
 // The demand is assumed to be Poisson, so its standard deviation is its square root.
-func (p *Planner) Spare(pool cluster.Pool, tierIndex int) bool {
+func (p *Planner) CanSpareLane(pool cluster.Pool, tierIndex int) bool {
 	demand := atTier(p.demand[pool].Lanes, tierIndex)
 	return p.cluster.PoolSize(pool) > int(demand+headroom*math.Sqrt(demand))
 }

@@ -25,13 +25,13 @@ func TestPlanner_SizesPoolsByFairShareAndNotBacklog(t *testing.T) {
 	now := time.Unix(0, 0)
 	load := func(string) time.Duration { return time.Minute }
 	p.Observe(now, s, load)
-	if !p.Spare(old, 1) || p.Need(old) > 0.01 || p.Need(launched) < 0.99 {
-		t.Errorf("18 lanes for a share of 9: spare %t, need %.3f; no lanes: need %.3f", p.Spare(old, 1), p.Need(old), p.Need(launched))
+	if !p.CanSpareLane(old, 1) || p.Need(old) > 0.01 || p.Need(launched) < 0.99 {
+		t.Errorf("18 lanes for a share of 9: spare %t, need %.3f; no lanes: need %.3f", p.CanSpareLane(old, 1), p.Need(old), p.Need(launched))
 	}
 	for _, n := range c.Nodes()[:3] {
 		n.SetWarm("", clustertest.Whole, 0)
 	}
-	if p.Spare(old, 1) || !p.Spare(old, 0) {
+	if p.CanSpareLane(old, 1) || !p.CanSpareLane(old, 0) {
 		t.Error("15 lanes are a share of 9 with its headroom, and are spare only for a higher tier")
 	}
 	p.Observe(now.Add(time.Minute), s, load)

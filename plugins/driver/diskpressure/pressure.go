@@ -161,7 +161,7 @@ func measure(ctx context.Context, stateDir string) (consumers []*consumer, faile
 			walks.Go(func() { u.used = allocdir.Measure(ctx, string(cfg.AllocDir), pidsOf(dir)) })
 		}
 	}
-	for _, dir := range spool.Deferred(stateDir) {
+	for _, dir := range spool.FailedDirs(stateDir) {
 		used := allocdir.Measure(ctx, dir, nil)
 		failedUploads.Bytes = failedUploads.Bytes + used.Bytes
 		failedUploads.Inodes = failedUploads.Inodes + used.Inodes

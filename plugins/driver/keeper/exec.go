@@ -96,7 +96,7 @@ func (s *execSession) run(start *linkpb.ExecInput) error {
 	}
 	defer files.close()
 	files.resize(start.GetRows(), start.GetColumns())
-	request := spawnRequest{Attempt: s.attempt, Stdio: files.child, Term: start.GetTerm()}
+	request := spawnRequest{Attempt: s.attempt, Stdio: files.child, TerminalType: start.GetTerm()}
 	for _, arg := range start.GetCommand() {
 		request.Argv = append(request.Argv, string(arg))
 	}

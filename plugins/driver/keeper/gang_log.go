@@ -133,7 +133,7 @@ func (g *gangLog) observe(ctx context.Context, a machine.Action) {
 	case machine.Dispatch:
 		g.switchTo(ctx, a.Run)
 	case machine.LogExit:
-		if kind, text := describeExit(machine.KilledBy(a.Exited)); g.writer != nil {
+		if kind, text := describeExit(machine.ExitReport(a.Exited)); g.writer != nil {
 			g.writer.Event(int(g.run.GetFirstRank())+a.Local, kind, text)
 		}
 	case machine.Report:
@@ -157,7 +157,7 @@ func (g *gangLog) observeStartup(e machine.Event) {
 	}
 	switch e := e.(type) {
 	case machine.Exited:
-		kind, text := describeExit(machine.KilledBy(e))
+		kind, text := describeExit(machine.ExitReport(e))
 		g.writer.Event(int(g.run.GetFirstRank())+e.Local, kind, text)
 	case machine.RankMessage:
 		f, failed := e.Message.(runner.Failure)

@@ -165,7 +165,7 @@ func uploadSpool(t *testing.T, state string) {
 	changed := make(chan struct{}, 1)
 	uploader := &spool.Uploader{StateDir: state, OutageTimeout: time.Minute, Changed: func() { mailbox.Notify(changed) }, Log: hclog.NewNullLogger()}
 	go uploader.Serve(t.Context())
-	for timeout := time.After(time.Minute); spool.Pending(state); {
+	for timeout := time.After(time.Minute); spool.HasPendingUploads(state); {
 		select {
 		case <-changed:
 		case <-timeout:

@@ -79,7 +79,7 @@ func (k *keeper) dispatch(ctx context.Context, a machine.Dispatch) machine.Dispa
 	}
 	e := machine.Dispatched{Attempt: machine.AttemptOf(a.Run), Err: err}
 	if err == nil {
-		e.MasterPort, e.RshTicket = c.Started()
+		e.MasterPort, e.RshTicket = c.StartServing()
 		e.RestoreWarning = c.RestoreWarning()
 	}
 	return e

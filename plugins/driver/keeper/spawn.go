@@ -33,7 +33,7 @@ type spawnRequest struct {
 	// Stdio is not closed by spawn. The caller closes it.
 	Stdio process.Stdio
 	// TerminalType is the value of the TERM variable. If it is empty, TERM is not set.
-	Term string
+	TerminalType string
 }
 
 // extraProcess is the process of an extra command. Its exit does not affect the gang.
@@ -98,7 +98,7 @@ func (s *extraCommands) command(request spawnRequest) (c process.Command, err er
 	case len(request.Argv) == 0:
 		return c, errors.New("no command specified")
 	}
-	return exec(request.Argv, request.Term), nil
+	return exec(request.Argv, request.TerminalType), nil
 }
 
 // checkSpawn returns the error that spawn would return for any command in this attempt, or nil.

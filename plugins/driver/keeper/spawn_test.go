@@ -52,7 +52,7 @@ func TestSpawn_RunsLikeRankZero(t *testing.T) {
 	read, out, _ := os.Pipe()
 	defer read.Close()
 	p, err := k.extraCommands.spawn(spawnRequest{
-		Attempt: machine.AttemptOf(run), Stdio: process.Stdio{In: in, Out: out, Err: out}, Term: "vt100",
+		Attempt: machine.AttemptOf(run), Stdio: process.Stdio{In: in, Out: out, Err: out}, TerminalType: "vt100",
 		Argv: []string{"sh", "-c", `read x; echo $x $RANK $TERM $PWD "$0"; exit 7`, "${RANK}"},
 	})
 	if err != nil {

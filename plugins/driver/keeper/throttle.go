@@ -22,7 +22,7 @@ func (k *keeper) watchThrottling(ctx context.Context) {
 	for {
 		nvml, err := k.openNVML()
 		if err == nil && k.admitMessage().GetState() == linkpb.LaneState_LANE_STATE_BUSY {
-			for _, changed := range reported.poll(nvml.Throttle, k.cfg.GPUs) {
+			for _, changed := range reported.poll(nvml.ThrottleReasons, k.cfg.GPUs) {
 				k.queue.Put(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Clocks{Clocks: changed}})
 			}
 		}

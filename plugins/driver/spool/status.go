@@ -14,7 +14,7 @@ import (
 )
 
 // FailedDirs returns the spool's entries whose upload has failed and will be retried, the oldest first.
-func Deferred(stateDir string) (dirs []string) {
+func FailedDirs(stateDir string) (dirs []string) {
 	spool, _ := os.Readlink(Dir(stateDir))
 	entries, _ := os.ReadDir(spool) // the spool does not exist before the first run
 	for _, entry := range entries {
@@ -27,7 +27,7 @@ func Deferred(stateDir string) (dirs []string) {
 
 // HasPendingUploads reports whether any entry is waiting for its first upload, or is in the middle of it. Runs and
 // logs both count, and each has a JSON file that describes it. Entries whose upload has failed do not count.
-func Pending(stateDir string) bool {
+func HasPendingUploads(stateDir string) bool {
 	runs, _ := fs.Glob(os.DirFS(stateDir), filepath.Join(symlinkName, "*", "*.json")) // the pattern is valid
 	runs = slices.DeleteFunc(runs, func(name string) bool { return strings.HasSuffix(filepath.Dir(name), deferredSuffix) })
 	return len(runs) > 0 && isWritable(stateDir)
@@ -40,8 +40,8 @@ func isWritable(stateDir string) bool { return unix.Access(Dir(stateDir), unix.W
 
 // HasFailingUploads reports whether an upload has failed within the last gang.UploadRetryPeriod. Call it after
 // HasPendingUploads, so as not to miss an upload that fails between the two calls.
-func Failing(stateDir string) bool {
-	return isWritable(stateDir) && slices.ContainsFunc(Deferred(stateDir), func(dir string) bool {
+func HasFailingUploads(stateDir string) bool {
+	return isWritable(stateDir) && slices.ContainsFunc(FailedDirs(stateDir), func(dir string) bool {
 		info, err := os.Stat(dir)
 		return err == nil && time.Since(info.ModTime()) <= gang.UploadRetryPeriod
 	})

@@ -191,7 +191,7 @@ func (u *Uploader) uploadNew(ctx context.Context, dir string) {
 // retryDeferred repeats failed uploads one at a time, so that they cannot hold up new ones.
 func (u *Uploader) retryDeferred(ctx context.Context) {
 	for retry.Sleep(ctx, deferredInterval) == nil {
-		for _, dir := range Deferred(u.StateDir) {
+		for _, dir := range FailedDirs(u.StateDir) {
 			if !isSave(dir) {
 				_ = u.upload(ctx, dir) // the error is recorded in the entry
 			}

@@ -32,8 +32,8 @@ func TestUploader_OutlastsAnOutageOfAnyLength(t *testing.T) {
 			l.uploadNew()
 			go l.uploader.retryDeferred(t.Context())
 
-			if len(l.entries()) != 2 || Pending(state) || !Failing(state) {
-				t.Fatalf("the spool has %v, pending = %t, failing = %t; want two failing entries", l.entries(), Pending(state), Failing(state))
+			if len(l.entries()) != 2 || HasPendingUploads(state) || !HasFailingUploads(state) {
+				t.Fatalf("the spool has %v, pending = %t, failing = %t; want two failing entries", l.entries(), HasPendingUploads(state), HasFailingUploads(state))
 			}
 			if uploads := l.uploader.Uploads(); len(uploads) != 1 || !uploads[0].Failing || uploads[0].Problem == "" {
 				t.Errorf("Uploads() = %v, want one failing upload with a problem", uploads)
@@ -41,8 +41,8 @@ func TestUploader_OutlastsAnOutageOfAnyLength(t *testing.T) {
 			for _, dir := range l.entries() {
 				must(t, os.Chtimes(dir, time.Time{}, time.Now().Add(-age)))
 			}
-			if Failing(state) != (age < 72*time.Hour) {
-				t.Errorf("after %v, failing = %t; want true only for 72 hours", age, Failing(state))
+			if HasFailingUploads(state) != (age < 72*time.Hour) {
+				t.Errorf("after %v, failing = %t; want true only for 72 hours", age, HasFailingUploads(state))
 			}
 
 			time.Sleep(3 * time.Minute)

@@ -55,9 +55,9 @@ func (d *Driver) heartbeat(ctx context.Context, c nodeConfig, uploader *spool.Up
 		return &linkpb.NodeHello{
 			Protocol: link.Protocol, Host: host, BootId: link.BootID(), PluginVersion: d.version,
 			GpuUuids: uuids, BeatMillis: uint32(c.BeatMillis), Spot: c.Spot != "", Notice: notices.current(time.Now()), ClockMillis: time.Now().UnixMilli(),
-			Problem: d.selfCheck.currentProblem(), Live: live, Address: checks.probeAddress(), Uploading: spool.Pending(c.StateDir),
+			Problem: d.selfCheck.currentProblem(), Live: live, Address: checks.probeAddress(), Uploading: spool.HasPendingUploads(c.StateDir),
 			Certificate: validity(tlsconfig.ChainValidity(c.CertFile)), Ca: validity(tlsconfig.CAValidity(c.CAFile)), Decoders: decoders.Load(),
-			Shutdown: announcedShutdown(c.StateDir), DiskPressure: d.disk.Report(), UploadsFailing: spool.Failing(c.StateDir),
+			Shutdown: announcedShutdown(c.StateDir), DiskPressure: d.disk.Report(), UploadsFailing: spool.HasFailingUploads(c.StateDir),
 			HungMounts: mounts.Hung(), Uploads: uploader.Uploads(), Exits: spool.Exits(c.StateDir, live.GetLanes()),
 		}
 	}

@@ -95,10 +95,10 @@ func drainHost(ctx context.Context, stateDir string, saveBy time.Time, log hclog
 		log.Info("all lanes have ended", "lanes", len(dirs))
 		_ = retry.Sleep(ctx, nomadReportTime)
 	}
-	if spool.Pending(stateDir) {
+	if spool.HasPendingUploads(stateDir) {
 		log.Info("waiting for the driver plugin to upload gangs' files and logs to the blob store")
 	}
-	for spool.Pending(stateDir) {
+	for spool.HasPendingUploads(stateDir) {
 		if sleepErr := retry.Sleep(ctx, shutdownPoll); sleepErr != nil {
 			return errors.Join(err, fmt.Errorf("wait for the upload of gangs' files and logs: %w", sleepErr))
 		}

@@ -16,7 +16,9 @@ import (
 // uploadPoll is how often the driver looks for changes in the spool.
 const uploadPoll = time.Second
 
-func hasUploads(stateDir string) bool { return spool.Pending(stateDir) || spool.Failing(stateDir) }
+func hasUploads(stateDir string) bool {
+	return spool.HasPendingUploads(stateDir) || spool.HasFailingUploads(stateDir)
+}
 
 // lingerPoll is how soon a closed lane's task ends after the node's uploads, or after Nomad has stopped it.
 const lingerPoll = 50 * time.Millisecond

@@ -29,7 +29,7 @@ func Check(q *state.Queue, g contract.Gang, t *state.Tier, tenant *fairshare.Acc
 
 // WaitsForGPUs reports whether a gang waits only for its quota, or for GPUs that the idle cluster would have.
 func WaitsForGPUs(e *state.Engine, pending *state.Pending) bool {
-	return !pending.Suspended() && pending.Plan == nil && !backsOff(e, pending) && !e.Stuck(pending.Shape)
+	return !pending.Suspended() && pending.Plan == nil && !backsOff(e, pending) && !e.Unrunnable(pending.Shape)
 }
 
 // Runnable reports whether a pass considers the gang.
@@ -44,7 +44,7 @@ func Blocked(e *state.Engine, pending *state.Pending) bool {
 
 // DeferralCode returns the wait code of a gang that waits for something other than free GPUs, and therefore blocks no
 // other gang. It returns "" for other gangs.
-func Deferred(e *state.Engine, pending *state.Pending) client.WaitCode {
+func DeferralCode(e *state.Engine, pending *state.Pending) client.WaitCode {
 	switch {
 	case pending.Held:
 		return client.WaitHeld

@@ -49,7 +49,7 @@ func PruneDisplaced(q *state.Queue, now time.Time) {
 		}
 		if pending.Displaced.Payback > 0 && !now.Before(backsOffUntil(pending)) {
 			pending.Displaced.Payback = 0
-			pending.Flag()
+			pending.InvalidateWaitReason()
 		}
 		return !pending.Displaced.Matters()
 	})

@@ -15,7 +15,7 @@ import (
 
 // holdOn returns the hold on an account's quota that a gang of the given size must respect, or nil. See state.QuotaHold.
 func holdOn(pending *state.Pending, a *fairshare.Account, gpus int) *state.QuotaHold {
-	holds := pending.Tier.Holds
+	holds := pending.Tier.QuotaHolds
 	h, held := holds.ByAccount[a]
 	switch holder := h.Gang; {
 	case !held || holder == pending:
@@ -23,7 +23,7 @@ func holdOn(pending *state.Pending, a *fairshare.Account, gpus int) *state.Quota
 	case holder.Tenant != pending.Tenant && holder.FewestGPUs() > a.Guarantee() && a.Covers(gpus):
 		// The holder exceeds the guarantee and may wait indefinitely, so it does not block a gang within the guarantee.
 	case holder.Tenant == pending.Tenant && holder.Tier == pending.Tier:
-		h.Window = h.OwnWindow
+		h.Window = h.SameTenantWindow
 		return &h
 	default:
 		return &h
@@ -32,7 +32,7 @@ func holdOn(pending *state.Pending, a *fairshare.Account, gpus int) *state.Quota
 }
 
 // BorrowedQuotaHold returns a hold whose reserved quota the gang would use at the given size, or nil.
-func PassedQuotaHold(pending *state.Pending, gpus int) *state.QuotaHold {
+func BorrowedQuotaHold(pending *state.Pending, gpus int) *state.QuotaHold {
 	for a := pending.Tenant; a != nil; a = a.Parent() {
 		if h := holdOn(pending, a, gpus); h != nil && a.Excess(gpus+h.Gang.FewestGPUs()) > 0 {
 			return h
@@ -42,19 +42,19 @@ func PassedQuotaHold(pending *state.Pending, gpus int) *state.QuotaHold {
 }
 
 // UpdateQuotaHolds recomputes the quota holds, and reports whether any has changed.
-func HoldQuotas(e *state.Engine) (changed bool) {
-	if !e.Capped && len(e.Holds.ByAccount) == 0 {
+func UpdateQuotaHolds(e *state.Engine) (changed bool) {
+	if !e.HasQuotas && len(e.QuotaHolds.ByAccount) == 0 {
 		return false
 	}
 	holds := make(map[*fairshare.Account]state.QuotaHold)
 	for a, pending := range firstInQuotas(e) {
 		if a.Waiting > 1 {
 			window := quotaWindow(e, a, pending)
-			holds[a] = state.QuotaHold{Gang: pending, Window: window, OwnWindow: max(window, pending.Submitted.Add(contract.MaxWait).Sub(e.Now))}
+			holds[a] = state.QuotaHold{Gang: pending, Window: window, SameTenantWindow: max(window, pending.Submitted.Add(contract.MaxWait).Sub(e.Now))}
 		}
 	}
-	changed = !maps.Equal(holds, e.Holds.ByAccount)
-	e.Holds.ByAccount = holds
+	changed = !maps.Equal(holds, e.QuotaHolds.ByAccount)
+	e.QuotaHolds.ByAccount = holds
 	return changed
 }
 
@@ -68,13 +68,13 @@ func firstInQuotas(e *state.Engine) map[*fairshare.Account]*state.Pending {
 	precedes := func(a, b *state.Pending) bool {
 		return cmp.Or(
 			cmp.Compare(unguaranteed(a), unguaranteed(b)),
-			cmp.Compare(a.Tier.Rank, b.Tier.Rank),
+			cmp.Compare(a.Tier.Index, b.Tier.Index),
 			cmp.Compare(a.Tenant.Usage(0), b.Tenant.Usage(0)),
 			state.BySeq(a, b),
 		) < 0
 	}
 	for _, t := range e.Tiers {
-		for _, l := range t.Lines {
+		for _, l := range t.TenantLines {
 			for a := l.Tenant; a != nil; a = a.Parent() {
 				if pending := firstInQuota(e, l, a); pending != nil && (first[a] == nil || precedes(pending, first[a])) {
 					first[a] = pending
@@ -86,7 +86,7 @@ func firstInQuotas(e *state.Engine) map[*fairshare.Account]*state.Pending {
 }
 
 // firstInQuota returns a line's first gang that waits only for GPUs or for an account's quota, or nil.
-func firstInQuota(e *state.Engine, l *state.Line, a *fairshare.Account) *state.Pending {
+func firstInQuota(e *state.Engine, l *state.TenantLine, a *fairshare.Account) *state.Pending {
 	if a.MaxGPUs == 0 {
 		return nil
 	}
@@ -126,7 +126,7 @@ func quotaWindow(e *state.Engine, a *fairshare.Account, pending *state.Pending) 
 // time advances, because quota holds and reservations depend on each other. A gang without a reservation is expected
 // to start after the gangs that have one.
 func UpdateExpectedStarts(e *state.Engine) {
-	if !e.Capped {
+	if !e.HasQuotas {
 		return
 	}
 	for _, pending := range firstInQuotas(e) {
@@ -135,7 +135,7 @@ func UpdateExpectedStarts(e *state.Engine) {
 			continue
 		}
 		for _, ahead := range e.Queue.Reserved {
-			if ahead.Queued() && ahead.Tier.Rank <= pending.Tier.Rank {
+			if ahead.Queued() && ahead.Tier.Index <= pending.Tier.Index {
 				pending.ExpectedStart = state.Later(pending.ExpectedStart, ahead.ReservedStart())
 			}
 		}

@@ -20,7 +20,7 @@ func RecordPeak(e *state.Engine, started *state.Pending) {
 		if slices.Contains(started.Tier.Preempts, t.Name) {
 			addPeak(t, state.Peak{At: started.Arrived, GPUs: gpusAbove})
 		}
-		gpusAbove += t.Running
+		gpusAbove += t.RunningGPUs
 	}
 }
 
@@ -37,7 +37,7 @@ func addPeak(t *state.Tier, p state.Peak) {
 // them back too soon. That is the case if higher tiers needed those GPUs twice within the payback time, and last
 // needed them less than the payback time ago. The result may be zero or in the past.
 func ContestedUntil(e *state.Engine, t *state.Tier, gpus int, payback time.Duration) time.Time {
-	available := e.Capacity() - t.Running - gpus
+	available := e.Capacity() - t.RunningGPUs - gpus
 	payback = min(payback, MaxPayback)
 	var last time.Time
 	for _, p := range slices.Backward(t.Peaks) {

@@ -18,7 +18,7 @@ func QuotaExcess(pending *state.Pending, a *fairshare.Account, gpus int) int {
 	if a.MaxGPUs == 0 {
 		return 0
 	}
-	if h := holdOn(pending, a, gpus); h != nil && protect.Commitment(pending.Tier.Holds.Config, pending) > h.Window {
+	if h := holdOn(pending, a, gpus); h != nil && protect.MinHoldTime(pending.Tier.QuotaHolds.Config, pending) > h.Window {
 		gpus += h.Gang.FewestGPUs()
 	}
 	return a.Excess(gpus)
@@ -89,9 +89,9 @@ func countLent(e *state.Engine, a *fairshare.Account) map[gang.ID]int {
 // MayPreemptForQuota reports whether a gang may preempt to free its quota. It is false while another such preemption
 // is in progress, so that no release is counted twice. It is also false if the runs that are already stopping will
 // free enough.
-func QuotaSettled(e *state.Engine, pending *state.Pending) bool {
+func MayPreemptForQuota(e *state.Engine, pending *state.Pending) bool {
 	for a := pending.Tenant; a != nil; a = a.Parent() {
-		if excess := QuotaExcess(pending, a, pending.FewestGPUs()); excess > 0 && (a.Planned > 0 || a.Running-entitlement.HoldingsOf(e, a).DownTo(nil) >= excess) {
+		if excess := QuotaExcess(pending, a, pending.FewestGPUs()); excess > 0 && (a.Planned > 0 || a.Running-entitlement.HoldingsOf(e, a).GPUsDownTo(nil) >= excess) {
 			return false
 		}
 	}
@@ -100,7 +100,7 @@ func QuotaSettled(e *state.Engine, pending *state.Pending) bool {
 
 // AwaitsQuota reports whether victims still hold the quota that the plan's owner needs.
 func AwaitsQuota(p *state.Plan) bool {
-	return p.Tenant.Capped() && slices.ContainsFunc(p.Victims, func(v *state.Run) bool { return v.Held > 0 && v.Tenant.Top() == p.Tenant.Top() })
+	return p.Tenant.Capped() && slices.ContainsFunc(p.Victims, func(v *state.Run) bool { return v.HeldSeats > 0 && v.Tenant.Top() == p.Tenant.Top() })
 }
 
 // ExplainQuota describes the wait code quota.

@@ -25,24 +25,24 @@ type Ordering struct {
 
 // newOrdering orders the gangs that include accepts.
 func newOrdering(e *state.Engine, include func(*state.Pending) bool) *Ordering {
-	e.Queue.Orderings++
-	return &Ordering{Rules: entitlement.Of(e), ID: e.Queue.Orderings, include: include}
+	e.Queue.LastOrderingID++
+	return &Ordering{Rules: entitlement.Of(e), ID: e.Queue.LastOrderingID, include: include}
 }
 
-// OrderRunnable returns an ordering of the runnable gangs.
-func OrderRunnable(e *state.Engine) *Ordering {
+// NewRunnableOrdering returns an ordering of the runnable gangs.
+func NewRunnableOrdering(e *state.Engine) *Ordering {
 	return newOrdering(e, func(pending *state.Pending) bool { return admit.Runnable(e, pending) })
 }
 
 // Remains reports whether the ordering may still yield a gang.
 func (o *Ordering) Remains(pending *state.Pending) bool {
-	return pending.Turn != o.ID && pending.Queued() && (pending.Subqueue.Skipped != o.ID || pending.Shortest < pending.Subqueue.SkippedFrom) && o.include(pending)
+	return pending.TakenBy != o.ID && pending.Queued() && (pending.Subqueue.SkippedBy != o.ID || pending.MinRunTime < pending.Subqueue.MinSkippedRunTime) && o.include(pending)
 }
 
 // Take marks a gang, which may be nil, as yielded.
 func (o *Ordering) Take(pending *state.Pending) *state.Pending {
 	if pending != nil {
-		pending.Turn = o.ID
+		pending.TakenBy = o.ID
 	}
 	return pending
 }
@@ -58,13 +58,13 @@ func (o *Ordering) Share(t *fairshare.Account, excludedGPUs int) float64 {
 
 // SortKey determines a gang's position within its tier. Keys are compared by the organization's usage (Share), then
 // by the tenant's usage within the organization, and then by arrival.
-type Rank struct {
+type SortKey struct {
 	Share, tenantLead float64
 	seq               uint64
 }
 
 // Compare returns a negative number if a goes before b.
-func (a Rank) Compare(b Rank) int {
+func (a SortKey) Compare(b SortKey) int {
 	switch {
 	case a.Share != b.Share:
 		return cmp.Compare(a.Share, b.Share)
@@ -76,24 +76,24 @@ func (a Rank) Compare(b Rank) int {
 
 // TenantSortKey returns the sort key of a tenant's gang with the arrival number seq. It leaves excludedGPUs of the
 // running GPUs out of the usage.
-func (o *Ordering) RankAt(t *fairshare.Account, excludedGPUs int, seq uint64) Rank {
+func (o *Ordering) TenantSortKey(t *fairshare.Account, excludedGPUs int, seq uint64) SortKey {
 	if o.Engine.Config.Policy.Arrival {
-		return Rank{seq: seq}
+		return SortKey{seq: seq}
 	}
-	return Rank{t.Top().Usage(excludedGPUs), t.Lead(), seq}
+	return SortKey{t.Top().Usage(excludedGPUs), t.Lead(), seq}
 }
 
 // SortKeyOf returns a gang's sort key. The usage leaves out the runs of the gang's organization that backfilled past
 // it, so that they do not cost the gang its position.
-func (o *Ordering) RankOf(pending *state.Pending) Rank {
-	return o.RankAt(pending.Tenant, pending.Passed, pending.Seq)
+func (o *Ordering) SortKeyOf(pending *state.Pending) SortKey {
+	return o.TenantSortKey(pending.Tenant, pending.OvertakenByGPUs, pending.Seq)
 }
 
 // firstIn returns the first remaining gang of a line. If want is not nil, it returns the first one that want accepts,
 // within MaxLookahead gangs.
-func (o *Ordering) firstIn(l *state.Line, want func(*state.Pending) bool) *state.Pending {
-	if l.Ordering != o.ID {
-		l.Ordering = o.ID
+func (o *Ordering) firstIn(l *state.TenantLine, want func(*state.Pending) bool) *state.Pending {
+	if l.CursorOwner != o.ID {
+		l.CursorOwner = o.ID
 		l.Rewind()
 	}
 	if first := l.Seek(math.MaxInt64, o.Remains); want == nil {
@@ -108,15 +108,15 @@ func (o *Ordering) firstIn(l *state.Line, want func(*state.Pending) bool) *state
 }
 
 // firstAmong calls pick for each tenant's gangs in a tier, and returns the picked gang with the lowest sort key.
-func (o *Ordering) firstAmong(t *state.Tier, pick func(*state.Line) *state.Pending) (first *state.Pending) {
-	var best Rank
-	for _, l := range t.Lines {
+func (o *Ordering) firstAmong(t *state.Tier, pick func(*state.TenantLine) *state.Pending) (first *state.Pending) {
+	var best SortKey
+	for _, l := range t.TenantLines {
 		if first != nil && o.Share(l.Tenant, l.Tenant.Top().Backfilled) > best.Share {
 			continue
 		}
-		if pending := pick(l); pending != nil && (first == nil || o.RankOf(pending).Compare(best) < 0) {
+		if pending := pick(l); pending != nil && (first == nil || o.SortKeyOf(pending).Compare(best) < 0) {
 			first = pending
-			best = o.RankOf(pending)
+			best = o.SortKeyOf(pending)
 		}
 	}
 	return first
@@ -124,12 +124,12 @@ func (o *Ordering) firstAmong(t *state.Tier, pick func(*state.Line) *state.Pendi
 
 // First returns a tier's first remaining gang by fair share.
 func (o *Ordering) First(t *state.Tier) *state.Pending {
-	return o.firstAmong(t, func(l *state.Line) *state.Pending { return o.firstIn(l, nil) })
+	return o.firstAmong(t, func(l *state.TenantLine) *state.Pending { return o.firstIn(l, nil) })
 }
 
 // StickyOrUrgent returns a gang that precedes the fair-share order of its tier, or nil. That is the tier's sticky
 // head, or else a gang that is about to miss its deadline or target_wait.
-func (o *Ordering) Ahead(t *state.Tier) *state.Pending {
+func (o *Ordering) StickyOrUrgent(t *state.Tier) *state.Pending {
 	if pending := o.stickyHead(t); pending != nil {
 		return pending
 	}
@@ -138,27 +138,27 @@ func (o *Ordering) Ahead(t *state.Tier) *state.Pending {
 
 // all returns every remaining gang, in the order that applies as long as no gang starts.
 func (o *Ordering) all() (out []*state.Pending) {
-	for _, pending := range slices.SortedFunc(slices.Values(o.Engine.Queue.OrgLeaders), ByLeadership) {
+	for _, pending := range slices.SortedFunc(slices.Values(o.Engine.Queue.OrgHeads), ByOrgHeadSince) {
 		if pending.Queued() && o.Remains(pending) {
 			out = append(out, o.Take(pending))
 		}
 	}
 	for _, t := range o.Engine.Tiers {
-		for pending := o.Guaranteed(t); pending != nil; pending = o.Guaranteed(t) {
+		for pending := o.FirstGuaranteed(t); pending != nil; pending = o.FirstGuaranteed(t) {
 			out = append(out, o.Take(pending))
 		}
 	}
 	for _, t := range o.Engine.Tiers {
-		if pending, _ := o.Entitled(t); pending != nil {
+		if pending, _ := o.FirstEntitled(t); pending != nil {
 			out = append(out, o.Take(pending))
 		}
 	}
 	for _, t := range o.Engine.Tiers {
-		for pending := o.Ahead(t); pending != nil; pending = o.Ahead(t) {
+		for pending := o.StickyOrUrgent(t); pending != nil; pending = o.StickyOrUrgent(t) {
 			out = append(out, o.Take(pending))
 		}
 		for range contract.ReservationsPerTier {
-			if pending := cmp.Or(o.Ahead(t), o.First(t)); pending != nil {
+			if pending := cmp.Or(o.StickyOrUrgent(t), o.First(t)); pending != nil {
 				out = append(out, o.Take(pending))
 			}
 		}
@@ -169,8 +169,10 @@ func (o *Ordering) all() (out []*state.Pending) {
 
 // appendRest appends a tier's remaining gangs by their tenants' shares, then by arrival.
 func (o *Ordering) appendRest(out []*state.Pending, t *state.Tier) []*state.Pending {
-	byShare := func(a, b *state.Line) int { return o.RankAt(a.Tenant, 0, 0).Compare(o.RankAt(b.Tenant, 0, 0)) }
-	lines := slices.SortedFunc(slices.Values(t.Lines), byShare)
+	byShare := func(a, b *state.TenantLine) int {
+		return o.TenantSortKey(a.Tenant, 0, 0).Compare(o.TenantSortKey(b.Tenant, 0, 0))
+	}
+	lines := slices.SortedFunc(slices.Values(t.TenantLines), byShare)
 	tied := len(out) // the index in out of the first gang whose tenant has the current share
 	for i, l := range lines {
 		for _, pending := range l.All() {

@@ -13,21 +13,21 @@ import (
 func AwaitsGuarantee(org *fairshare.Account) bool { return org.Guarantee() > 0 && org.Waiting > 0 }
 
 // ByOrgHeadSince orders the organizations' heads, the longest waiting first.
-func ByLeadership(a, b *state.Pending) int {
-	return cmp.Or(a.OrgLeaderSince.Compare(b.OrgLeaderSince), state.BySeq(a, b))
+func ByOrgHeadSince(a, b *state.Pending) int {
+	return cmp.Or(a.OrgHeadSince.Compare(b.OrgHeadSince), state.BySeq(a, b))
 }
 
 // NextOrgHead returns the first gang within a guarantee, among the organizations that are not blocked. Gangs within
 // their tenant's own guarantee go first, because the rest of the organization could otherwise use up that guarantee.
-func (o *Ordering) NextOrgLeader(blocked map[*fairshare.Account]bool) *state.Pending {
+func (o *Ordering) NextOrgHead(blocked map[*fairshare.Account]bool) *state.Pending {
 	for _, accountOf := range []func(*fairshare.Account) *fairshare.Account{func(t *fairshare.Account) *fairshare.Account { return t }, (*fairshare.Account).Parent} {
 		for _, t := range o.Engine.Tiers {
-			pending := o.firstAmong(t, func(l *state.Line) *state.Pending {
+			pending := o.firstAmong(t, func(l *state.TenantLine) *state.Pending {
 				if org := l.Tenant.Parent(); org == nil || blocked[org] || !o.Covers(accountOf(l.Tenant), t, 1) {
 					return nil
 				}
 				return o.firstIn(l, func(pending *state.Pending) bool {
-					return o.Covers(accountOf(l.Tenant), t, contract.Smallest(pending.Spec))
+					return o.Covers(accountOf(l.Tenant), t, contract.FewestGPUs(pending.Spec))
 				})
 			})
 			if pending != nil && !o.Engine.Config.Policy.Arrival {
@@ -49,7 +49,7 @@ func DropStaleOvertaking(e *state.Engine) {
 		gpus := r.HeldGPUs()
 		r.Overtook = slices.DeleteFunc(r.Overtook, func(pending *state.Pending) bool {
 			left := pending.Queued() && pending.Tenant.Top() != r.Tenant.Top()
-			pending.Passed -= gpus * btoi(left)
+			pending.OvertakenByGPUs -= gpus * btoi(left)
 			return left
 		})
 		r.Tenant.AddBackfilled(-gpus * btoi(len(r.Overtook) == 0))

@@ -20,7 +20,7 @@ type Pass struct {
 	Actions int
 	// LeftWaiting is set once the pass has left a gang waiting. Repeat is set if a later action may have changed such
 	// a gang's options, so that another pass is needed.
-	PassedOver, Repeat bool
+	LeftWaiting, Repeat bool
 	// Last is set if no pass may follow.
 	Last bool
 	// Searched records the classes that have had a victim search or a warm-up search since the last action.
@@ -33,21 +33,21 @@ type Pass struct {
 	// at the front.
 	Lender *state.Pending
 	// BlocksAll is the first blocked gang under Policy.NoBackfill. No gang behind it may start.
-	Head *state.Pending
+	BlocksAll *state.Pending
 }
 
 // SearchKey identifies gangs with the same possible victims. Tenant is set only for gangs that reclaim a guarantee.
 type SearchKey struct {
-	Class  *state.Class
+	Class  *state.ShapeClass
 	Tenant *fairshare.Account
 }
 
 // NewPass drops the reservations of the last pass, and begins another. The first has the number 1.
 func NewPass(e *state.Engine, number int) *Pass {
 	e.ResetCalendar()
-	admit.HoldQuotas(e)
+	admit.UpdateQuotaHolds(e)
 	return &Pass{
-		Engine: e, Last: number == maxPasses, Order: OrderRunnable(e),
+		Engine: e, Last: number == maxPasses, Order: NewRunnableOrdering(e),
 		Fronts:   make([]front, len(e.Tiers)),
 		Searched: make(map[SearchKey]bool), Obstacles: make(map[*state.Pending]state.Obstacle),
 	}
@@ -62,8 +62,8 @@ func (p *Pass) BlockedAtFront(pending *state.Pending) bool {
 // RecordAction updates the pass after a start, a preemption or a resize.
 func (p *Pass) RecordAction() {
 	p.Actions++
-	holdsChanged := admit.HoldQuotas(p.Engine)
-	p.Repeat = holdsChanged || p.Repeat || p.PassedOver || slices.ContainsFunc(p.Engine.Tiers, p.Order.Behind)
+	holdsChanged := admit.UpdateQuotaHolds(p.Engine)
+	p.Repeat = holdsChanged || p.Repeat || p.LeftWaiting || slices.ContainsFunc(p.Engine.Tiers, p.Order.BelowEntitlement)
 	clear(p.Searched)
 	clear(p.Order.urgent)
 }

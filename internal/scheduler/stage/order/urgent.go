@@ -38,7 +38,7 @@ func (o *Ordering) urgentIn(t *state.Tier) []*state.Pending {
 		return gangs
 	}
 	var starts []state.LatestStart
-	for _, l := range t.Lines {
+	for _, l := range t.TenantLines {
 		if len(l.Deadlines) == 0 {
 			continue
 		}
@@ -83,7 +83,7 @@ func (o *Ordering) nextUrgent(t *state.Tier) *state.Pending {
 		return nil
 	}
 	next := o.First(t)
-	brief := KeepPosition
+	brief := StickyAfter
 	// The urgent gangs became runnable after their tenant's gangs were scanned. The next pass evaluates them.
 	if next == nil {
 		return nil

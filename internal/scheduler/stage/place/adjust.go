@@ -58,9 +58,9 @@ func (c *Chooser) avoidContendedModel(placed *placement.Result) *placement.Resul
 	shortage := func(model, instead string) int {
 		gpus := placed.Size.GPUs() - e.Cluster.Root().GPUs(cluster.Free, model)
 		for _, t := range e.Tiers {
-			for _, class := range t.Classes {
+			for _, class := range t.ShapeClasses {
 				models := e.UsableModels(class.Shape)
-				gpus += class.GPUs * btoi(slices.Contains(models, model) && !slices.Contains(models, instead))
+				gpus += class.RequestedGPUs * btoi(slices.Contains(models, model) && !slices.Contains(models, instead))
 			}
 		}
 		return max(0, gpus)
@@ -73,7 +73,7 @@ func (c *Chooser) avoidContendedModel(placed *placement.Result) *placement.Resul
 		size := placed.Size
 		mark := e.Cluster.Mark()
 		size.GPU = model
-		c.Lanes.HideForbidden(&size)
+		c.Evictions.HideForbidden(&size)
 		other := c.fit(size)
 		e.Cluster.Rollback(mark)
 		if other != nil && other.End <= limit {

@@ -13,7 +13,7 @@ import (
 
 // LongestRun returns an upper bound on the run time of a gang that can start now at a size, on any lanes. It is
 // negative if no such gang can start.
-func LongestRun(e *state.Engine, rules *LaneClaim, size placement.Size) time.Duration {
+func LongestRun(e *state.Engine, rules *EvictionRules, size placement.Size) time.Duration {
 	if !e.Placer.HasNodes(&size.Request) {
 		return -1
 	}
@@ -36,7 +36,7 @@ func LongestRun(e *state.Engine, rules *LaneClaim, size placement.Size) time.Dur
 
 // FreeGPUs counts the free GPUs that a gang may take. own counts those in warm lanes of its own model and width, and
 // others counts the rest.
-func FreeGPUs(e *state.Engine, rules *LaneClaim, size *placement.Size) (own, others int) {
+func FreeGPUs(e *state.Engine, rules *EvictionRules, size *placement.Size) (own, others int) {
 	others = e.Cluster.GPUs(cluster.Free)
 	for lanes := idleLanes(e); len(lanes) > 0; lanes = lanes[1:] {
 		if l := &lanes[0]; l.value.pool == rules.shape.Pool(size) {
@@ -58,7 +58,7 @@ func fitsFor(e *state.Engine, size *placement.Size) time.Duration {
 	starts := reservationStarts(e)
 	at := sort.Search(len(starts)-1, func(i int) bool {
 		defer e.Cluster.Rollback(e.Cluster.Mark())
-		e.Fence(starts[i] + 1)
+		e.HideUnavailable(starts[i] + 1)
 		return !e.Shapes.Fits(size)
 	})
 	return time.Duration(starts[at] - e.Now.UnixNano())

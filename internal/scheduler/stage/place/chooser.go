@@ -30,13 +30,13 @@ type Chooser struct {
 	// MustStart is set if the gang may wait only when it can neither start nor preempt.
 	MustStart bool
 	Sizes     []placement.Size
-	Lanes     LaneClaim
+	Evictions EvictionRules
 
 	Best *Option
 	// Obstacle is the first reservation or maintenance window that ruled out a start. CouldStart is set if the gang
 	// could have started or preempted.
-	Obstacle state.Obstacle
-	Declined bool
+	Obstacle   state.Obstacle
+	CouldStart bool
 	// Satisfied is set once an option meets the gang's deadline and target_wait without a significant wait.
 	Satisfied bool
 	// Unchanged is set if the gang keeps its last reservation without pricing its other options.
@@ -53,15 +53,15 @@ func NewChooser(p *order.Pass, pending *state.Pending, phase state.Phase) *Choos
 	if pending == p.Lender {
 		c.Front = p.Engine.Config.Policy.Reservations() > 0
 	}
-	if pending.LeadsOrganization() {
+	if pending.IsOrgHead() {
 		c.Front = p.Engine.Config.Policy.Reservations() > 0
 		c.MustStart = !p.Engine.Now.Before(WarmWaitDeadline(pending))
 	}
-	c.Lanes = newEvictionRules(p.Engine, pending.Tier, pending.Shape, c.accessFor(pending))
+	c.Evictions = newEvictionRules(p.Engine, pending.Tier, pending.Shape, c.accessFor(pending))
 	if c.Front {
-		c.Lanes.timeAsHead = pending.Leading
+		c.Evictions.timeAsHead = pending.TimeAsHead
 	}
-	c.pricing = newPricing(p.Engine, pending, &c.Lanes)
+	c.pricing = newPricing(p.Engine, pending, &c.Evictions)
 	return c
 }
 
@@ -77,7 +77,7 @@ func (c *Chooser) accessFor(pending *state.Pending) evictionLevel {
 		return allLanes
 	case !c.Front:
 		return spareLanes
-	case pending.Leading >= maxLoadsAsHead*pending.Shape.Load:
+	case pending.TimeAsHead >= maxLoadsAsHead*pending.Shape.Load:
 		return allLanes
 	}
 	return unheldLanes
@@ -86,7 +86,7 @@ func (c *Chooser) accessFor(pending *state.Pending) evictionLevel {
 // WarmWaitDeadline returns when an organization's first blocked gang stops waiting for warm lanes. The wait needs a
 // limit, because the time at which the lanes become free is only an estimate.
 func WarmWaitDeadline(pending *state.Pending) time.Time {
-	return pending.OrgLeaderSince.Add(maxLoadsAsHead * pending.Shape.Load)
+	return pending.OrgHeadSince.Add(maxLoadsAsHead * pending.Shape.Load)
 }
 
 // EachSize calls offer for each of the gang's sizes that might beat the best option. It first restricts the size to
@@ -109,7 +109,7 @@ func (c *Chooser) improves(p price) bool {
 func (c *Chooser) Offer(o *Option) {
 	pending := c.Gang
 	o.price = c.priceOf(o)
-	c.Declined = c.Declined || o.Action != Wait
+	c.CouldStart = c.CouldStart || o.Action != Wait
 	c.Satisfied = c.Satisfied || o.price.missedTargets == 0 && (o.Action != Wait || o.Delay+pending.LaneSetup(o.Holds, c.Engine.Now) <= briefWait)
 	switch b := c.Best; {
 	case b == nil, o.price.missedTargets < b.price.missedTargets:
@@ -133,9 +133,9 @@ func (c *Chooser) Reason() state.Obstacle {
 	switch {
 	case c.Unchanged:
 		return c.Gang.Wait.Obstacle
-	case c.Obstacle.Code != "" && (!c.Declined || c.Obstacle.Code == client.WaitReserved && c.Gang.Shape.LoadMatters && c.blockedOnWarm()):
+	case c.Obstacle.Code != "" && (!c.CouldStart || c.Obstacle.Code == client.WaitReserved && c.Gang.Shape.LoadMatters && c.blockedOnWarm()):
 		return c.Obstacle
-	case c.Gang.Shape.LoadMatters && (c.Declined || e.Shapes.FitsFree(c.Sizes)):
+	case c.Gang.Shape.LoadMatters && (c.CouldStart || e.Shapes.FitsFree(c.Sizes)):
 		return state.Obstacle{Code: client.WaitWarmLane}
 	}
 	return state.Obstacle{}

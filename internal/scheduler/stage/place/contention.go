@@ -31,16 +31,16 @@ func measureContention(e *state.Engine) *contention {
 	for _, t := range e.Tiers {
 		demand := 0
 		grants := fairshare.Grants{}
-		for _, l := range t.Lines {
-			demand += entitlement.Demand(l, &grants)
+		for _, l := range t.TenantLines {
+			demand += entitlement.RequestedWithinQuota(l, &grants)
 		}
-		for _, class := range t.Classes {
-			if e.Stuck(class.Shape) {
-				demand -= class.GPUs
+		for _, class := range t.ShapeClasses {
+			if e.Unrunnable(class.Shape) {
+				demand -= class.RequestedGPUs
 			}
 		}
 		excess += max(0, demand)
-		c.Backlog[t.Rank] = max(0, excess)
+		c.Backlog[t.Index] = max(0, excess)
 	}
 	return c
 }
@@ -53,6 +53,6 @@ func (c *contention) gpuTimePrice(pending *state.Pending) float64 {
 	if !c.contended() {
 		return 0
 	}
-	backlog := float64(max(0, c.Backlog[pending.Tier.Rank]-pending.Spec.GPUs)) / float64(max(1, c.capacity))
-	return min(WasteBase+gpuTimePricePerBacklog*backlog, maxGPUTimePrice)
+	backlog := float64(max(0, c.Backlog[pending.Tier.Index]-pending.Spec.GPUs)) / float64(max(1, c.capacity))
+	return min(BaseGPUTimePrice+gpuTimePricePerBacklog*backlog, maxGPUTimePrice)
 }

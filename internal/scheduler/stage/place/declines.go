@@ -16,13 +16,13 @@ import (
 // lower tiers must wait as well, or they would start before that gang.
 func DeclinesFreeGPUs(p *order.Pass, t *state.Tier) bool {
 	e := p.Engine
-	if e.Cluster.GPUs(cluster.Free) == 0 || !e.Models.KeepsWarm() {
+	if e.Cluster.GPUs(cluster.Free) == 0 || !e.Models.PricesLoads() {
 		return false
 	}
 	defer e.Cluster.Rollback(e.Cluster.Mark())
-	e.Calendar.Fence(reservation.Never)
-	for _, c := range t.Classes {
-		if !c.Shape.LoadMatters || c.GPUs == 0 || !e.Shapes.FitsFree(c.Shape.Sizes) {
+	e.Calendar.HideReserved(reservation.Never)
+	for _, c := range t.ShapeClasses {
+		if !c.Shape.LoadMatters || c.RequestedGPUs == 0 || !e.Shapes.FitsFree(c.Shape.Sizes) {
 			continue
 		}
 		for _, q := range c.Subqueues {
@@ -43,6 +43,6 @@ func declines(p *order.Pass, pending *state.Pending) bool {
 		return false
 	}
 	defer e.Cluster.Rollback(e.Cluster.Mark())
-	e.Calendar.FenceWindows(e.Now.Add(pending.Shape.Load + pending.Shortest).UnixNano())
+	e.Calendar.HideWindows(e.Now.Add(pending.Shape.Load + pending.MinRunTime).UnixNano())
 	return e.Shapes.FitsFree(admit.AllowedSizes(pending))
 }

@@ -38,7 +38,7 @@ const (
 )
 
 // EvictionRules decides which lanes of other models the gangs of one shape and tier may evict, and at what cost.
-type LaneClaim struct {
+type EvictionRules struct {
 	engine *state.Engine
 	Tier   *state.Tier
 	shape  *shape.Shape
@@ -49,12 +49,12 @@ type LaneClaim struct {
 	timeAsHead time.Duration
 }
 
-func newEvictionRules(e *state.Engine, t *state.Tier, s *shape.Shape, a evictionLevel) LaneClaim {
-	return LaneClaim{engine: e, Tier: t, shape: s, access: a, contended: e.Models.KeepsWarm() && CurrentContention(e).contended()}
+func newEvictionRules(e *state.Engine, t *state.Tier, s *shape.Shape, a evictionLevel) EvictionRules {
+	return EvictionRules{engine: e, Tier: t, shape: s, access: a, contended: e.Models.PricesLoads() && CurrentContention(e).contended()}
 }
 
 // BackfillEvictionRules returns the rules for a gang that is not at the front of its tier.
-func BackfillClaim(e *state.Engine, t *state.Tier, s *shape.Shape) LaneClaim {
+func BackfillEvictionRules(e *state.Engine, t *state.Tier, s *shape.Shape) EvictionRules {
 	if s.LoadMatters {
 		return newEvictionRules(e, t, s, spareLanes)
 	}
@@ -89,15 +89,15 @@ type poolValue struct {
 func newPoolValue(e *state.Engine, pool cluster.Pool) *poolValue {
 	v := &poolValue{pool: pool, load: e.Models.Load(gang.LoadKeyOfLaneKey(pool.Model)), Need: e.Pools.Need(pool), aboveMinimum: e.Pools.AboveMinimum(pool)}
 	v.surplus = e.Pools.SurplusFor(pool) > lastingSurplus*v.load
-	if e.Cluster.Parks() {
+	if e.Cluster.HasParking() {
 		v.wake = e.Models.Wake(gang.LoadKeyOfLaneKey(pool.Model))
 		v.copyCost = e.Pools.CopyNeed(pool) * (v.load - v.wake).Seconds()
 	}
-	for v.spareFor < len(e.Tiers) && e.Pools.Spare(pool, v.spareFor) {
+	for v.spareFor < len(e.Tiers) && e.Pools.CanSpareLane(pool, v.spareFor) {
 		v.spareFor++
 	}
 	for _, t := range e.Tiers {
-		if slices.ContainsFunc(t.Classes, func(c *state.Class) bool { return wants(c, pool) && !e.Stuck(c.Shape) }) {
+		if slices.ContainsFunc(t.ShapeClasses, func(c *state.ShapeClass) bool { return wants(c, pool) && !e.Unrunnable(c.Shape) }) {
 			break
 		}
 		v.queuedIn++
@@ -106,8 +106,8 @@ func newPoolValue(e *state.Engine, pool cluster.Pool) *poolValue {
 }
 
 // wants reports whether a class has gangs that could use the lanes of a pool.
-func wants(c *state.Class, pool cluster.Pool) bool {
-	return c.GPUs > 0 && c.Shape.LoadMatters && c.Shape.Uses(pool)
+func wants(c *state.ShapeClass, pool cluster.Pool) bool {
+	return c.RequestedGPUs > 0 && c.Shape.LoadMatters && c.Shape.Uses(pool)
 }
 
 func listIdleLanes(e *state.Engine, lanes []lane) []lane {
@@ -139,8 +139,8 @@ type takeover struct {
 }
 
 // takeover describes the eviction of a lane by a member with width GPUs.
-func (c *LaneClaim) takeover(l *lane, width int) takeover {
-	if l.RAM == nil || width != l.value.pool.Width || !l.Switches(c.shape.Lane, l.GPUs) {
+func (c *EvictionRules) takeover(l *lane, width int) takeover {
+	if l.RAM == nil || width != l.value.pool.Width || !l.CanSwitchTo(c.shape.Lane, l.GPUs) {
 		return takeover{setup: c.shape.Load, restart: l.value.load}
 	}
 	t := takeover{setup: c.shape.SwitchTime(l.RAM, c.engine.Now), restart: l.value.load, switches: true, wakes: l.RAM.Has(c.shape.Lane)}
@@ -151,7 +151,7 @@ func (c *LaneClaim) takeover(l *lane, width int) takeover {
 }
 
 // ramCost returns the expected waste, in seconds, from the parked models that an eviction drops from host RAM.
-func (c *LaneClaim) ramCost(l *lane, t takeover) (waste float64) {
+func (c *EvictionRules) ramCost(l *lane, t takeover) (waste float64) {
 	if l.RAM == nil || t.switches && (t.wakes || l.RAM.Loading != "" || !l.RAM.Full()) {
 		return 0
 	}
@@ -169,9 +169,9 @@ func (c *LaneClaim) ramCost(l *lane, t takeover) (waste float64) {
 
 // inTenure reports whether a lane must keep its model for the gangs that are queued for it (see minTenure). The
 // tenure limits the share of time that switching takes, so it is shorter if the switch is only a wake from host RAM.
-func (c *LaneClaim) inTenure(l *lane, t takeover, at int64) bool {
+func (c *EvictionRules) inTenure(l *lane, t takeover, at int64) bool {
 	v := l.value
-	if v.queuedIn > c.Tier.Rank || c.shape.Uses(v.pool) {
+	if v.queuedIn > c.Tier.Index || c.shape.Uses(v.pool) {
 		return false
 	}
 	if t.wakes {
@@ -181,12 +181,12 @@ func (c *LaneClaim) inTenure(l *lane, t takeover, at int64) bool {
 }
 
 // requiredAccess returns the access that a member with width GPUs needs to evict a lane.
-func (c *LaneClaim) requiredAccess(l *lane, idle bool, width int) evictionLevel {
+func (c *EvictionRules) requiredAccess(l *lane, idle bool, width int) evictionLevel {
 	return c.requiredAccessAt(l, idle, c.takeover(l, width), c.engine.Now.UnixNano())
 }
 
 // requiredAccessAt is requiredAccess for a start at a later time.
-func (c *LaneClaim) requiredAccessAt(l *lane, idle bool, t takeover, at int64) evictionLevel {
+func (c *EvictionRules) requiredAccessAt(l *lane, idle bool, t takeover, at int64) evictionLevel {
 	// A lane with parked models serves several models. A surplus of one of them does not justify evicting the lane
 	// for a load from disk.
 	shared := l.RAM != nil && len(l.RAM.Parked) > 0 && !t.wakes
@@ -199,14 +199,14 @@ func (c *LaneClaim) requiredAccessAt(l *lane, idle bool, t takeover, at int64) e
 		return spareLanes
 	case c.inTenure(l, t, at):
 		return warmupLanes
-	case c.Tier.Rank < v.spareFor && !shared:
+	case c.Tier.Index < v.spareFor && !shared:
 		return spareLanes
 	}
 	return unheldLanes
 }
 
 // eachEvicted calls visit for each lane with weights that a start on these GPUs would close or switch to another model.
-func (c *LaneClaim) eachEvicted(holds []reservation.Hold, visit func(l *lane, idle bool, t takeover)) {
+func (c *EvictionRules) eachEvicted(holds []reservation.Hold, visit func(l *lane, idle bool, t takeover)) {
 	for _, h := range holds {
 		n := h.Timeline.Node
 		for _, s := range n.Loaded() {
@@ -218,15 +218,15 @@ func (c *LaneClaim) eachEvicted(holds []reservation.Hold, visit func(l *lane, id
 	}
 }
 
-func (c *LaneClaim) evicts(holds []reservation.Hold) (found bool) {
-	if c.engine.Models.KeepsWarm() {
+func (c *EvictionRules) evicts(holds []reservation.Hold) (found bool) {
+	if c.engine.Models.PricesLoads() {
 		c.eachEvicted(holds, func(*lane, bool, takeover) { found = true })
 	}
 	return found
 }
 
 // Allows reports whether the gang may evict the lanes that it would reserve.
-func (c *LaneClaim) Allows(r *reservation.Reservation) bool {
+func (c *EvictionRules) Allows(r *reservation.Reservation) bool {
 	allowed := true
 	count := make(map[string]int)
 	c.eachEvicted(r.Holds, func(l *lane, idle bool, t takeover) {
@@ -238,7 +238,7 @@ func (c *LaneClaim) Allows(r *reservation.Reservation) bool {
 
 // costPerGPU returns the expected waste, in seconds, of evicting a lane that its model may need: the gang's setup
 // time, plus the setup time for the evicted model to return. It includes the parked models that are lost.
-func (c *LaneClaim) costPerGPU(l *lane, idle bool, width int, t takeover) float64 {
+func (c *EvictionRules) costPerGPU(l *lane, idle bool, width int, t takeover) float64 {
 	switch v, ram := l.value, c.ramCost(l, t); {
 	case c.shape.Uses(v.pool): // An elastic gang changes the width of its own lanes.
 		return ram + v.Need*c.shape.Load.Seconds()*float64(width)/float64(v.pool.Width)
@@ -250,7 +250,7 @@ func (c *LaneClaim) costPerGPU(l *lane, idle bool, width int, t takeover) float6
 }
 
 // evictionCost returns the waste from the evictions that a start on these GPUs causes, in GPU-seconds.
-func (c *LaneClaim) evictionCost(holds []reservation.Hold) (waste float64) {
+func (c *EvictionRules) evictionCost(holds []reservation.Hold) (waste float64) {
 	c.eachEvicted(holds, func(l *lane, idle bool, t takeover) {
 		waste += float64(l.GPUs.Count()) * c.costPerGPU(l, idle, holds[0].GPUs.Count(), t)
 	})
@@ -258,7 +258,7 @@ func (c *LaneClaim) evictionCost(holds []reservation.Hold) (waste float64) {
 }
 
 // leastEvictionCost is a lower bound on the evictionCost of a start on free GPUs.
-func (c *LaneClaim) leastEvictionCost(size *placement.Size) float64 {
+func (c *EvictionRules) leastEvictionCost(size *placement.Size) float64 {
 	missing := size.GPUs() - c.engine.Cluster.GPUs(cluster.Free)
 	cheapest := math.MaxFloat64
 	for lanes := idleLanes(c.engine); len(lanes) > 0; lanes = lanes[1:] {
@@ -276,12 +276,12 @@ func (c *LaneClaim) leastEvictionCost(size *placement.Size) float64 {
 }
 
 // forbids reports whether the gang may neither use nor evict an idle lane at a size.
-func (c *LaneClaim) forbids(l *lane, size *placement.Size) bool {
+func (c *EvictionRules) forbids(l *lane, size *placement.Size) bool {
 	return c.requiredAccess(l, true, size.PerNode) > c.access && l.value.pool != c.shape.Pool(size)
 }
 
 // HideForbidden hides, within a cluster trial, the idle lanes that the gang may not take. It must be the trial's first change.
-func (c *LaneClaim) HideForbidden(size *placement.Size) {
+func (c *EvictionRules) HideForbidden(size *placement.Size) {
 	if c.access == allLanes {
 		return
 	}
@@ -300,7 +300,7 @@ type rankedLane struct {
 	loss  float64
 }
 
-func (c *LaneClaim) rankLane(l *lane, width int) rankedLane {
+func (c *EvictionRules) rankLane(l *lane, width int) rankedLane {
 	t := c.takeover(l, width)
 	return rankedLane{l, c.requiredAccess(l, true, width), t.setup, l.value.Need*float64(t.restart) + c.ramCost(l, t)*float64(time.Second)}
 }
@@ -313,7 +313,7 @@ func (a rankedLane) compare(b rankedLane) int {
 // revealByCost searches for a placement that evicts the least. It calls try with more and more free GPUs visible,
 // until try returns true. At first only the GPUs without weights and the gang's own lanes are visible. It then adds
 // the lanes that the gang may evict, least valuable first.
-func (c *LaneClaim) revealByCost(size *placement.Size, try func() (done bool)) {
+func (c *EvictionRules) revealByCost(size *placement.Size, try func() (done bool)) {
 	nodes := c.engine.Cluster
 	lanes := idleLanes(c.engine)
 	defer nodes.Rollback(nodes.Mark())
@@ -361,7 +361,7 @@ func idleLanes(e *state.Engine) []lane {
 }
 
 // MayPreemptIn reports whether the gang may preempt runs in a pool, given the size's restriction to warm or parked lanes.
-func (c *LaneClaim) Reaches(pool cluster.Pool, size *placement.Size) bool {
+func (c *EvictionRules) MayPreemptIn(pool cluster.Pool, size *placement.Size) bool {
 	switch {
 	case pool == c.shape.Pool(size):
 		return true
@@ -371,5 +371,5 @@ func (c *LaneClaim) Reaches(pool cluster.Pool, size *placement.Size) bool {
 		return true
 	}
 	v := ValueOf(c.engine, pool)
-	return v.aboveMinimum > 0 && (c.access > spareLanes || v.surplus || c.Tier.Rank < v.spareFor)
+	return v.aboveMinimum > 0 && (c.access > spareLanes || v.surplus || c.Tier.Index < v.spareFor)
 }

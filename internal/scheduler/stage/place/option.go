@@ -47,8 +47,8 @@ type Option struct {
 	// Delay is the time until the gang holds the GPUs.
 	Delay time.Duration
 	// Victims is set for a preemption. VictimLoss is the GPU time that stopping them wastes, in GPU-seconds.
-	Victims []*protect.Victim
-	Loss    float64
+	Victims    []*protect.Victim
+	VictimLoss float64
 	// Reservation is set for a wait.
 	Reservation *reservation.Reservation
 	price       price

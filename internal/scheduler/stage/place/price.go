@@ -16,7 +16,7 @@ const (
 	//
 	// A lone gang on a busy cluster therefore gets the option that ends soonest. A gang in a deep backlog gets the
 	// option that uses the least GPU time.
-	WasteBase              = 0.3
+	BaseGPUTimePrice       = 0.3
 	gpuTimePricePerBacklog = 8
 	maxGPUTimePrice        = 32
 	// spanSlowdown is the assumed slowdown for each topology level that a placement spans beyond the preferred one.
@@ -42,12 +42,12 @@ func (p price) less(o price) bool {
 type pricing struct {
 	Gang          *state.Pending
 	Timing        placement.Timing
-	evictionRules *LaneClaim
+	evictionRules *EvictionRules
 	// gpuTimePrice is the price, in seconds of delay, of occupying the gang's preferred number of GPUs for a second.
 	gpuTimePrice float64
 }
 
-func newPricing(e *state.Engine, pending *state.Pending, rules *LaneClaim) pricing {
+func newPricing(e *state.Engine, pending *state.Pending, rules *EvictionRules) pricing {
 	p := pricing{Gang: pending, Timing: pending.Timing(e.Now), evictionRules: rules}
 	if pending.Shape.LoadMatters || len(pending.Sizes) > 1 {
 		p.gpuTimePrice = CurrentContention(e).gpuTimePrice(pending)
@@ -62,7 +62,7 @@ func (p *pricing) priceOf(o *Option) price {
 	size := &o.Target.Size
 	startup := p.Gang.Startup(o.Holds, p.Timing.Now.Add(o.Delay))
 	run := p.Timing.RunTime(*size, o.Target.GPU)
-	waste := o.Loss
+	waste := o.VictimLoss
 	if p.Gang.Shape.LoadMatters || len(p.Gang.Home) > 0 {
 		run += time.Duration(float64(run) * spanSlowdown * float64(extraLevels(size, o.Holds)))
 	}
@@ -90,7 +90,7 @@ func (p *pricing) lowerBound(size *placement.Size, waste float64) price {
 	if p.Gang.Shape.LoadMatters {
 		startup = p.Timing.StartupOn(&size.Request)
 	}
-	return p.total(size, startup, p.Gang.ShortestAt(size), waste)
+	return p.total(size, startup, p.Gang.MinRunTimeAt(size), waste)
 }
 
 // total combines the parts of a price. waste is in GPU-seconds.
@@ -99,7 +99,7 @@ func (p *pricing) total(size *placement.Size, toFirstStep, run time.Duration, wa
 	gpuTime := float64(size.GPUs())*run.Seconds() + waste
 	gpuTimeCost := p.gpuTimePrice * gpuTime / float64(p.Gang.Spec.GPUs)
 	return price{
-		missedTargets: p.Gang.Misses(firstStep, firstStep.Add(run)),
+		missedTargets: p.Gang.MissedTargets(firstStep, firstStep.Add(run)),
 		seconds:       (toFirstStep + run).Seconds() + gpuTimeCost,
 	}
 }

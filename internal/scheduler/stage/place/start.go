@@ -17,7 +17,7 @@ func (c *Chooser) OfferStart(size placement.Size) {
 	if !e.Shapes.Fits(&size) {
 		return
 	}
-	if size.Warm == "" && c.Best != nil && c.paysForEvictions() && !c.improves(c.lowerBound(&size, c.Lanes.leastEvictionCost(&size))) {
+	if size.Warm == "" && c.Best != nil && c.paysForEvictions() && !c.improves(c.lowerBound(&size, c.Evictions.leastEvictionCost(&size))) {
 		return
 	}
 	best := c.fit(size)
@@ -27,13 +27,13 @@ func (c *Chooser) OfferStart(size placement.Size) {
 	offer := func(placed *placement.Result) {
 		c.Offer(&Option{Action: StartNow, Target: placed, Holds: e.Calendar.HoldsOf(placed.Members)})
 	}
-	if !c.Lanes.evicts(e.Calendar.HoldsOf(best.Members)) {
+	if !c.Evictions.evicts(e.Calendar.HoldsOf(best.Members)) {
 		offer(c.avoidEmptyLanes(size, best))
 		return
 	}
-	c.Declined = true
+	c.CouldStart = true
 	var found []*placement.Result
-	c.Lanes.revealByCost(&size, func() (done bool) {
+	c.Evictions.revealByCost(&size, func() (done bool) {
 		placed := c.fit(size)
 		done = placed != nil && c.asGood(placed, best)
 		if done || placed != nil && c.Gang.Shape.LoadMatters {
@@ -68,7 +68,7 @@ func (c *Chooser) avoidEmptyLanes(size placement.Size, placed *placement.Result)
 	}
 	nodes.Rollback(mark)
 	sameNode := func(a, b gang.Member) bool { return a.Node == b.Node }
-	if other == nil || !slices.EqualFunc(other.Members, placed.Members, sameNode) || !c.asGood(other, placed) || c.Lanes.evicts(c.Engine.Calendar.HoldsOf(other.Members)) {
+	if other == nil || !slices.EqualFunc(other.Members, placed.Members, sameNode) || !c.asGood(other, placed) || c.Evictions.evicts(c.Engine.Calendar.HoldsOf(other.Members)) {
 		return placed
 	}
 	return other
@@ -100,7 +100,7 @@ func (c *Chooser) fitWith(t placement.Timing, size placement.Size) (*placement.R
 		return placed, obstacle
 	}
 	mark := e.Cluster.Mark()
-	e.Fence(placed.End)
+	e.HideUnavailable(placed.End)
 	placed = e.Placer.Place(t, size)
 	e.Cluster.Rollback(mark)
 	if placed == nil || e.ObstacleTo(placed).Code != "" {
@@ -119,7 +119,7 @@ func (c *Chooser) OfferWarmup() {
 	}
 	c.Searched[key] = true
 	var placed *placement.Result
-	c.Lanes.revealByCost(&c.Sizes[0], func() bool {
+	c.Evictions.revealByCost(&c.Sizes[0], func() bool {
 		placed = c.fit(c.Sizes[0])
 		return placed != nil
 	})

@@ -10,22 +10,22 @@ import (
 )
 
 // AddEvictionTimes adds to wakeup the times at which a tier's blocked gangs may evict more lanes.
-func AddLanes(wakeup *state.Wakeup, e *state.Engine, t *state.Tier) {
-	if s := t.Leader.Shape; s.LoadMatters {
-		wakeup.Add(e.Now.Add(maxLoadsAsHead*s.Load - t.Leader.Leading))
+func AddEvictionTimes(wakeup *state.Wakeup, e *state.Engine, t *state.Tier) {
+	if s := t.Head.Shape; s.LoadMatters {
+		wakeup.Add(e.Now.Add(maxLoadsAsHead*s.Load - t.Head.TimeAsHead))
 		if s.AnyParked(e.Cluster) {
-			wakeup.Add(e.Now.Add(maxLoadsAsHead*s.Wake - t.Leader.Leading))
+			wakeup.Add(e.Now.Add(maxLoadsAsHead*s.Wake - t.Head.TimeAsHead))
 		}
 	}
 	if e.Cluster.GPUs(cluster.Free) == 0 {
 		return
 	}
 	var loads []time.Duration
-	for _, c := range t.Classes {
-		if s := c.Shape; s.LoadMatters && c.GPUs > 0 && !slices.Contains(loads, s.Load) {
+	for _, c := range t.ShapeClasses {
+		if s := c.Shape; s.LoadMatters && c.RequestedGPUs > 0 && !slices.Contains(loads, s.Load) {
 			loads = append(loads, s.Load)
 		}
-		if s := c.Shape; s.LoadMatters && c.GPUs > 0 && !slices.Contains(loads, s.Wake) && s.AnyParked(e.Cluster) {
+		if s := c.Shape; s.LoadMatters && c.RequestedGPUs > 0 && !slices.Contains(loads, s.Wake) && s.AnyParked(e.Cluster) {
 			loads = append(loads, s.Wake)
 		}
 	}

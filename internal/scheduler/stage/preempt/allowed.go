@@ -13,11 +13,11 @@ import (
 
 // MaySearch reports whether the gang may search for victims now. For a backfilling gang it also records the search in
 // Pass.Searched.
-func May(c *place.Chooser) bool {
+func MaySearch(c *place.Chooser) bool {
 	pending := c.Gang
 	e := c.Engine
 	key := order.SearchKey{Class: c.Gang.Subqueue.Class}
-	reclaims := reclaims(c, contract.Smallest(pending.Spec))
+	reclaims := reclaims(c, contract.FewestGPUs(pending.Spec))
 	if len(pending.Tier.Preempts) == 0 && !reclaims || !allowedToPreempt(c) {
 		return false
 	}
@@ -38,7 +38,7 @@ func allowedToPreempt(c *place.Chooser) bool {
 		return false // A node that has not reported yet may bring idle GPUs within seconds.
 	}
 	return !e.Config.Policy.NoPreemption && !e.Now.Before(e.Plans.NextPreemption(e.Config.PlansPerMinute)) && !declinesDisfavored(c) &&
-		!e.Now.Before(c.Gang.Displaced.PreemptsFrom) && (!admit.OverQuota(c.Gang) || admit.QuotaSettled(e, c.Gang))
+		!e.Now.Before(c.Gang.Displaced.PreemptsFrom) && (!admit.OverQuota(c.Gang) || admit.MayPreemptForQuota(e, c.Gang))
 }
 
 // reclaims reports whether the gang may reclaim gpus guaranteed GPUs from the tenants that borrow them.

@@ -44,7 +44,7 @@ func (s *victimSearch) arrange(chosen []preemption.Candidate, placed *placement.
 		excess := admit.QuotaExcess(s.Gang, a, placed.Size.GPUs())
 		for _, v := range victims {
 			if v.Ground == protect.AsOwner && !s.Gang.Tier.Outranks(v.Run) && s.Gang.Tenant.AccountAgainst(v.Tenant) == a {
-				excess = max(excess, entitlement.HoldingsOf(s.Engine, a).DownTo(nil)+a.Planned+placed.Size.GPUs()-a.Guarantee())
+				excess = max(excess, entitlement.HoldingsOf(s.Engine, a).GPUsDownTo(nil)+a.Planned+placed.Size.GPUs()-a.Guarantee())
 				excluded = v.Run
 			}
 		}
@@ -66,7 +66,7 @@ func (s *victimSearch) limitSaves(victims []*protect.Victim) {
 	left := protect.MaxWait(pending.Tier)
 	for _, v := range victims {
 		if v.Rule == ganginfo.ProtectedStartup && v.Tier.ScaledProtection {
-			left = min(left, protect.MaxWait(pending.Tier)-v.From.Sub(state.Later(pending.Submitted, v.Claimed())))
+			left = min(left, protect.MaxWait(pending.Tier)-v.From.Sub(state.Later(pending.Submitted, v.ClaimedAt())))
 		}
 	}
 	left = max(left, protect.Grace(pending.Tier))
@@ -76,7 +76,7 @@ func (s *victimSearch) limitSaves(victims []*protect.Victim) {
 		}
 		v.Grace = left
 		if v.Duration() > left {
-			v.Halt = protect.Halt{Mode: contract.Hard, Wasted: v.Unsaved(s.Engine.Now), Grace: protect.Grace(pending.Tier)}
+			v.Halt = protect.Halt{Mode: contract.Hard, Wasted: v.UnsavedTime(s.Engine.Now), Grace: protect.Grace(pending.Tier)}
 		}
 	}
 }
@@ -94,7 +94,7 @@ func overdrawnVictim(victims []*protect.Victim) *state.Run {
 					extraGPUs := float64(o.GPUsLost() - o.MinGPUsLost())
 					spent += e.GPUs + extraGPUs
 					// A run that borrows any GPU may be stopped entirely.
-					slack = max(slack, e.GPUs-e.Needs+extraGPUs*float64(btoi(e.Needs <= 1)))
+					slack = max(slack, e.GPUs-e.MinRemaining+extraGPUs*float64(btoi(e.MinRemaining <= 1)))
 				}
 			}
 			if spent > d.From.GPUs+slack+1e-9 {

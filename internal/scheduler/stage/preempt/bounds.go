@@ -53,7 +53,7 @@ func clearableDomains(e *state.Engine, t *state.Tier, size *placement.Size) func
 }
 
 // anyVictims reports whether a class's tier may preempt any run that no min_share protects.
-func anyVictims(e *state.Engine, class *state.Class) bool {
+func anyVictims(e *state.Engine, class *state.ShapeClass) bool {
 	sizes := class.Shape.Sizes
 	widest := max(sizes[0].GPUs(), sizes[min(1, len(sizes)-1)].GPUs())
 	pools := preemptibleGPUs(e, class.Tier)
@@ -67,14 +67,14 @@ func anyVictims(e *state.Engine, class *state.Class) bool {
 
 // hasVictims reports whether preempting the runs that the eviction rules allow might free enough GPUs for a size.
 // Only a false result is certain.
-func hasVictims(e *state.Engine, rules *place.LaneClaim, size *placement.Size) bool {
+func hasVictims(e *state.Engine, rules *place.EvictionRules, size *placement.Size) bool {
 	if e.Cache.Off || e.Config.Policy.NoPreemption {
 		return e.Cache.Off
 	}
 	gpus := 0
 	fragments := size.Require >= 0
 	for _, p := range preemptibleGPUs(e, rules.Tier) {
-		if entitlement.Of(e).Surplus(p.Tier, size.GPUs()) > 0 && rules.Reaches(p.Pool, size) {
+		if entitlement.Of(e).Surplus(p.Tier, size.GPUs()) > 0 && rules.MayPreemptIn(p.Pool, size) {
 			gpus = gpus + p.gpus
 			fragments = fragments || p.Pool.Width < size.PerNode
 		}

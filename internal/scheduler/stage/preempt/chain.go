@@ -15,10 +15,10 @@ const briefRun = contract.DefaultEstimate
 
 // causesCascade reports whether a victim would itself preempt another gang, because the preemptor runs too long to wait for.
 func causesCascade(c *protect.Claim, v *protect.Victim) bool {
-	if c.Gang.Shortest <= briefRun || v.Ground >= protect.ByLoan {
+	if c.Gang.MinRunTime <= briefRun || v.Ground >= protect.ByLoan {
 		return false
 	}
-	return slices.ContainsFunc(c.Engine.Tiers, func(t *state.Tier) bool { return t.Running > 0 && slices.Contains(v.Tier.Preempts, t.Name) })
+	return slices.ContainsFunc(c.Engine.Tiers, func(t *state.Tier) bool { return t.RunningGPUs > 0 && slices.Contains(v.Tier.Preempts, t.Name) })
 }
 
 // displacementOf returns the displacement of a victim whose preemptor is expected to finish at end.

@@ -20,15 +20,15 @@ type backfillBounds struct {
 // noBackfill is the bounds of a class whose gangs can neither start nor preempt.
 var noBackfill = &backfillBounds{longest: -1}
 
-var backfillBoundsMemo = state.NewMemoMap[*state.Class, *backfillBounds](state.UntilReservation)
+var backfillBoundsMemo = state.NewMemoMap[*state.ShapeClass, *backfillBounds](state.UntilReservation)
 
-func backfillBoundsOf(e *state.Engine, class *state.Class) *backfillBounds {
+func backfillBoundsOf(e *state.Engine, class *state.ShapeClass) *backfillBounds {
 	s := class.Shape
 	if s.Unresolved() || !e.Shapes.HasNodes(s.Sizes) && !anyVictims(e, class) {
 		return noBackfill
 	}
 	return backfillBoundsMemo.Get(e, class, func() *backfillBounds {
-		rules := place.BackfillClaim(e, class.Tier, s)
+		rules := place.BackfillEvictionRules(e, class.Tier, s)
 		bounds := &backfillBounds{longest: -1, runTimes: make([]time.Duration, len(s.Sizes))}
 		for i := range s.Sizes {
 			bounds.runTimes[i] = place.LongestRun(e, &rules, s.Sizes[i])
@@ -40,7 +40,7 @@ func backfillBoundsOf(e *state.Engine, class *state.Class) *backfillBounds {
 }
 
 // LongestBackfill returns an upper bound on the run time of a class's gangs that can backfill now.
-func LongestStart(e *state.Engine, class *state.Class) time.Duration {
+func LongestBackfill(e *state.Engine, class *state.ShapeClass) time.Duration {
 	if e.Cache.Off {
 		return math.MaxInt64
 	}
@@ -53,7 +53,7 @@ func MayBackfill(e *state.Engine, pending *state.Pending) bool {
 		return true
 	}
 	for i, limit := range backfillBoundsOf(e, pending.Subqueue.Class).runTimes {
-		if pending.ShortestAt(&pending.Sizes[i]) <= limit {
+		if pending.MinRunTimeAt(&pending.Sizes[i]) <= limit {
 			return true
 		}
 	}
@@ -61,6 +61,6 @@ func MayBackfill(e *state.Engine, pending *state.Pending) bool {
 }
 
 // ClassMayPreempt reports whether any backfilling gang of a class might be able to preempt. Only a false result is certain.
-func ClassMayPreempt(e *state.Engine, class *state.Class) bool {
+func ClassMayPreempt(e *state.Engine, class *state.ShapeClass) bool {
 	return e.Cache.Off || backfillBoundsOf(e, class).preempts
 }

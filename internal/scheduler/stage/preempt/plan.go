@@ -22,7 +22,7 @@ func Begin(p *order.Pass, pending *state.Pending, o *place.Option, phase state.P
 	grace := protect.Grace(pending.Tier)
 	end := e.TimeAt(o.Target.End)
 	claim := protect.Claim{Engine: e, Gang: pending, GPUs: o.Target.Size.GPUs()}
-	plan := &state.Plan{Owner: pending.ID, Phase: phase, Loan: reserve.LoanFor(p, pending, o.Target), Target: o.Target, Holds: o.Holds, Made: e.Now, Tenant: pending.Tenant, More: o.Target.Size.GPUs()}
+	plan := &state.Plan{Owner: pending.ID, Phase: phase, Loan: reserve.LoanFor(p, pending, o.Target), Target: o.Target, Holds: o.Holds, CreatedAt: e.Now, Tenant: pending.Tenant, AddedGPUs: o.Target.Size.GPUs()}
 	for _, v := range o.Victims {
 		plan.Victims = append(plan.Victims, v.Run)
 		grace = max(grace, v.Grace)
@@ -34,29 +34,29 @@ func Begin(p *order.Pass, pending *state.Pending, o *place.Option, phase state.P
 			v.Displaced.Lent = v.Place
 		}
 		// Within a tier, a gang that can be reclaimed needs no loan, because fair share ends its turn.
-		if plan.Loan.Lender == "" && (v.Tier != pending.Tier || !protect.Yields(&e.Config, pending)) {
+		if plan.Loan.Lender == "" && (v.Tier != pending.Tier || !protect.CanBeReclaimed(&e.Config, pending)) {
 			plan.Loan = reserve.TurnFrom(v.ID, end)
 		}
 	}
-	plan.By = e.Now.Add(grace)
+	plan.GraceEnd = e.Now.Add(grace)
 	o.Target.End = reservation.After(o.Target.End, grace)
 	pending.SetPlan(plan)
 	p.Commit(plan, pending)
 	e.Plans.RecordPreemption(e.Now)
 	for _, v := range o.Victims {
-		s := contract.Stop{Cause: contract.Preempted, Mode: v.Mode, For: pending.ID, Optional: v.Optional, OnLoan: v.Ground == protect.ByLoan, By: plan.By}
+		s := contract.Stop{Cause: contract.Preempted, Mode: v.Mode, For: pending.ID, Optional: v.Optional, OnLoan: v.Ground == protect.ByLoan, By: plan.GraceEnd}
 		if v.Next != nil {
 			s.Cause = contract.Resized
 			s.To = v.Next.Size.GPUs()
 			if v.Ground == protect.ByMove {
 				s.Cause = contract.Moved
 			}
-			resize.HoldFor(p, v.Run, v.Next, plan.By)
+			resize.HoldFor(p, v.Run, v.Next, plan.GraceEnd)
 		}
 		v.Plan = plan
 		e.Stop(v.Run, s)
 	}
-	holdsChanged := admit.HoldQuotas(e) // The victims can no longer free quota for other gangs.
+	holdsChanged := admit.UpdateQuotaHolds(e) // The victims can no longer free quota for other gangs.
 	p.Repeat = holdsChanged || p.Repeat
 	if !p.Repeat {
 		e.ResetCalendar() // The existing reservations do not reflect that the victims now end sooner.
@@ -67,7 +67,7 @@ func Begin(p *order.Pass, pending *state.Pending, o *place.Option, phase state.P
 // a tier, it lends them if its owner is left with fewer GPUs per weight than the gang's owner.
 func takesTurn(c *protect.Claim, v *protect.Victim, all []*protect.Victim) bool {
 	if v.Ground != protect.ByFairShare {
-		return v.Turn
+		return v.TakesTurn
 	}
 	gangOwner := c.Gang.Tenant.AccountAgainst(v.Tenant)
 	victimOwner := v.Tenant.AccountAgainst(c.Gang.Tenant)
@@ -87,7 +87,7 @@ func ExplainPlan(p *state.Plan, now time.Time) string {
 	case p == nil: // The plan can be gone between an event and the decision that follows it.
 		return "starts once its GPUs are released"
 	case len(p.Victims) == 0:
-		return fmt.Sprintf("resizing or moving; restarts within %s", state.TimeUntil(p.By, now))
+		return fmt.Sprintf("resizing or moving; restarts within %s", state.TimeUntil(p.GraceEnd, now))
 	}
-	return fmt.Sprintf("starts within %s, once its GPUs are released", state.TimeUntil(p.By, now))
+	return fmt.Sprintf("starts within %s, once its GPUs are released", state.TimeUntil(p.GraceEnd, now))
 }

@@ -45,7 +45,7 @@ func Review(c *place.Chooser) {
 	defer func(was bool) { c.Repeat = c.Repeat || pending.Draining != was }(pending.Draining)
 	// Without this limit, the passes of one decision could start and end a drain alternately.
 	mayDrain := pending.Draining || !pending.ReviewedAt.Equal(e.Now)
-	urgent := pending.Draining || loanDue || reclaims(c, contract.Smallest(pending.Spec)) && !pending.Shape.LoadMatters
+	urgent := pending.Draining || loanDue || reclaims(c, contract.FewestGPUs(pending.Spec)) && !pending.Shape.LoadMatters
 	pending.ReviewedAt = e.Now
 	pending.Draining = false
 	if expected <= e.Config.LongWait() && !urgent {
@@ -106,7 +106,7 @@ func expectedWait(c *place.Chooser) (expected time.Duration, loanDue bool) {
 	}
 	expected = c.Best.Delay
 	for r := range e.Runs.On(c.Best.Holds) {
-		if lent := r.FreeAt().Before(r.End); lent || r.Guessed(e.Now) {
+		if lent := r.FreeAt().Before(r.End); lent || r.EndIsGuessed(e.Now) {
 			expected = max(expected, waited, r.End.Sub(e.Now)*time.Duration(btoi(lent)))
 			loanDue = loanDue || lent && c.Best.Delay <= e.Config.ReviewPeriod() && protect.MayRecall(e, r, pending)
 		}

@@ -43,7 +43,7 @@ type victimSearch struct {
 func newSearch(c *place.Chooser, size placement.Size, upTo protect.Ground) victimSearch {
 	size.Request = c.Engine.Placer.RelaxAvoid(size.Request)
 	return victimSearch{Chooser: c, size: size, claim: protect.Claim{
-		Engine: c.Engine, Gang: c.Gang, GPUs: size.GPUs(), Guaranteed: reclaims(c, size.GPUs()), AtQuota: admit.OverQuota(c.Gang), UpTo: upTo,
+		Engine: c.Engine, Gang: c.Gang, GPUs: size.GPUs(), Guaranteed: reclaims(c, size.GPUs()), AtQuota: admit.OverQuota(c.Gang), MaxGround: upTo,
 	}}
 }
 
@@ -51,7 +51,7 @@ func newSearch(c *place.Chooser, size placement.Size, upTo protect.Ground) victi
 func OfferPreemption(c *place.Chooser, size placement.Size) {
 	s := newSearch(c, size, protect.AsOwner)
 	if s.claim.AtQuota {
-		s.claim.UpTo = protect.ByLoan
+		s.claim.MaxGround = protect.ByLoan
 	}
 	if size.Warm != "" && c.Front && !c.MustStart {
 		s.maxDelay = c.Gang.Shape.Load
@@ -75,8 +75,8 @@ func (s *victimSearch) option() *place.Option {
 	}
 	for _, v := range o.Victims {
 		protected := max(0, v.From.Sub(e.Now))
-		o.Loss += s.loss(v.Run, v.Wasted)
-		o.Delay = max(o.Delay, protected+v.Duration()*time.Duration(btoi(s.claim.UpTo != protect.ByEnd)))
+		o.VictimLoss += s.loss(v.Run, v.Wasted)
+		o.Delay = max(o.Delay, protected+v.Duration()*time.Duration(btoi(s.claim.MaxGround != protect.ByEnd)))
 		if protected > 0 {
 			o.Action = place.Wait
 		}
@@ -97,7 +97,7 @@ func (s *victimSearch) sameLanes(r *state.Run) bool {
 
 // staysParked reports whether a run's model would stay in host RAM if the gang took its lanes.
 func (s *victimSearch) staysParked(r *state.Run) bool {
-	if !s.Engine.Cluster.Parks() || !s.Gang.Shape.LoadMatters || r.Size.PerNode != s.size.PerNode {
+	if !s.Engine.Cluster.HasParking() || !s.Gang.Shape.LoadMatters || r.Size.PerNode != s.size.PerNode {
 		return false
 	}
 	return !slices.ContainsFunc(r.Seats, func(at *state.Seat) bool {
@@ -105,7 +105,7 @@ func (s *victimSearch) staysParked(r *state.Run) bool {
 			return false
 		}
 		l := at.Node.Lane(at.GPUs)
-		return l == nil || !l.Switches(s.Gang.Shape.Lane, at.GPUs) || l.RAM.Full() && !l.RAM.Has(s.Gang.Shape.Lane)
+		return l == nil || !l.CanSwitchTo(s.Gang.Shape.Lane, at.GPUs) || l.RAM.Full() && !l.RAM.Has(s.Gang.Shape.Lane)
 	})
 }
 
@@ -113,12 +113,12 @@ func (s *victimSearch) staysParked(r *state.Run) bool {
 func (s *victimSearch) victim(r *state.Run) protect.Victim {
 	e := s.Engine
 	v := protect.Victim{Run: r}
-	starting := r.Starting(&e.Config, e.Now) && e.Now.Before(protect.StartProtectedUntil(r, s.Gang.Tier))
+	starting := r.FirstStepOverdue(&e.Config, e.Now) && e.Now.Before(protect.StartProtectedUntil(r, s.Gang.Tier))
 	if r.Stop == nil && !starting {
 		v.Verdict = s.claim.Judge(r, s.sameLanes(r) || s.staysParked(r))
 	}
 	switch {
-	case s.claim.UpTo == protect.ByEnd && r.End.After(e.Now) && (v.Ground == protect.NoGround && r.End.Sub(e.Now) <= contract.MaxDrain || v.From.After(r.End)):
+	case s.claim.MaxGround == protect.ByEnd && r.End.After(e.Now) && (v.Ground == protect.NoGround && r.End.Sub(e.Now) <= contract.MaxDrain || v.From.After(r.End)):
 		v.Verdict = protect.Verdict{Ground: protect.ByEnd, From: r.End}
 	case v.Ground != protect.NoGround:
 		v.Halt = protect.HaltFor(r, s.Gang.Tier, v.Optional, e.Now, e.Config.Policy)
@@ -138,8 +138,8 @@ func (s *victimSearch) appendCandidate(out []preemption.Candidate, r *state.Run)
 		return out
 	}
 	delay := protected + max(0, v.Duration()-protect.Grace(pending.Tier))
-	c := preemption.Candidate{Run: r, Draws: v.Draws, Loss: s.loss(r, v.Wasted) + float64(s.size.GPUs())*delay.Seconds()/place.WasteBase}
-	if by := contract.DeadlineOf(r.Spec); !by.IsZero() && !r.End.After(by) && r.End.Add(v.Wasted+pending.Shape.Load+pending.Shortest).After(by) {
+	c := preemption.Candidate{Run: r, Draws: v.Draws, Loss: s.loss(r, v.Wasted) + float64(s.size.GPUs())*delay.Seconds()/place.BaseGPUTimePrice}
+	if by := contract.DeadlineOf(r.Spec); !by.IsZero() && !r.End.After(by) && r.End.Add(v.Wasted+pending.Shape.Load+pending.MinRunTime).After(by) {
 		c.Loss += float64(r.Size.GPUs()) * missedDeadlineLoss.Seconds()
 	}
 	if lastResort(&s.claim, &v) || causesCascade(&s.claim, &v) {
@@ -164,7 +164,7 @@ func (s *victimSearch) loss(r *state.Run, lost time.Duration) float64 {
 		restore := r.Spec.Checkpoint.Restore
 		// The preemptor will still hold the victim's nodes when the upload ends, so the victim has to download its
 		// checkpoint elsewhere.
-		if s.Gang.Shortest > r.UploadTime {
+		if s.Gang.MinRunTime > r.UploadTime {
 			restore += r.UploadTime
 		}
 		restart = max(restart, restore)
@@ -177,7 +177,7 @@ func (s *victimSearch) loss(r *state.Run, lost time.Duration) float64 {
 func (s *victimSearch) candidates(limit int) (out []preemption.Candidate, truncatedSample bool) {
 	pending := s.Gang
 	e := s.Engine
-	general := s.claim.General()
+	general := s.claim.ByTierOnly()
 	horizon := e.Now.UnixNano() + int64(s.maxDelay)
 	add := func(r *state.Run) {
 		if (!general || r.Stop == nil && !protect.ProtectedFrom(r, pending.Tier, horizon)) && (!s.size.Parked || r.HasLane(s.size.Lanes())) {
@@ -188,15 +188,15 @@ func (s *victimSearch) candidates(limit int) (out []preemption.Candidate, trunca
 	if !general {
 		models := e.UsableModels(pending.Shape)
 		for _, r := range e.Runs.ByEnd {
-			if (r.Tier.Priority <= pending.Tier.Priority || pending.Tier.Outranks(r) || protect.MayRecall(e, r, pending) || s.claim.UpTo == protect.ByEnd) &&
-				slices.Contains(models, r.GPU) && s.Lanes.Reaches(r.Shape.Pool(&r.Size), &s.size) {
+			if (r.Tier.Priority <= pending.Tier.Priority || pending.Tier.Outranks(r) || protect.MayRecall(e, r, pending) || s.claim.MaxGround == protect.ByEnd) &&
+				slices.Contains(models, r.GPU) && s.Evictions.MayPreemptIn(r.Shape.Pool(&r.Size), &s.size) {
 				add(r)
 			}
 		}
 		return out, false
 	}
 	for g := range state.LowerGroups(pending.Tier, e.Tiers) {
-		if !s.Lanes.Reaches(g.Pool, &s.size) || s.Order.Surplus(g.Tier, s.size.GPUs()) <= 0 {
+		if !s.Evictions.MayPreemptIn(g.Pool, &s.size) || s.Order.Surplus(g.Tier, s.size.GPUs()) <= 0 {
 			continue
 		}
 		protected := g.Protected(e.Now)
@@ -225,7 +225,7 @@ func (s *victimSearch) choose() (chosen []preemption.Candidate, placed *placemen
 	}
 	shortlistLen := size.Members + extraVictims
 	domains := func(model string) []*cluster.Domain { return e.Shapes.UsableDomains(size, model) }
-	if s.Gang.Shape.LoadMatters && size.Require < 0 && s.claim.UpTo < protect.ByMove {
+	if s.Gang.Shape.LoadMatters && size.Require < 0 && s.claim.MaxGround < protect.ByMove {
 		sample, truncatedSample := s.candidates(sampledVictims + size.Members)
 		if !truncatedSample && !s.mayFree(sample) {
 			return nil, nil
@@ -235,12 +235,12 @@ func (s *victimSearch) choose() (chosen []preemption.Candidate, placed *placemen
 			return chosen, placed
 		}
 	}
-	bounded := s.maxDelay == 0 && s.claim.General()
-	if bounded && !hasVictims(e, &s.Lanes, size) {
+	bounded := s.maxDelay == 0 && s.claim.ByTierOnly()
+	if bounded && !hasVictims(e, &s.Evictions, size) {
 		return nil, nil
 	}
 	all, _ := s.candidates(math.MaxInt)
-	if !s.mayFree(all) || s.claim.UpTo >= protect.ByMove && !s.withinBudgets(all) {
+	if !s.mayFree(all) || s.claim.MaxGround >= protect.ByMove && !s.withinBudgets(all) {
 		return nil, nil
 	}
 	if bounded && size.Require >= 0 {
@@ -256,15 +256,15 @@ func (s *victimSearch) search(candidates []preemption.Candidate, domains func(mo
 	size := &s.size
 	defer e.Cluster.Rollback(e.Cluster.Mark())
 	if size.Warm == "" || size.Parked {
-		s.Lanes.HideForbidden(size)
+		s.Evictions.HideForbidden(size)
 	}
 	end := e.Shapes.LatestEnd(s.Timing, size, protect.Grace(s.Gang.Tier))
 	yields := end
 	if reserve.MayBorrow(s.Chooser) {
-		yields = min(end, e.Now.Add(protect.Commitment(&e.Config, s.Gang)).UnixNano())
+		yields = min(end, e.Now.Add(protect.MinHoldTime(&e.Config, s.Gang)).UnixNano())
 	}
 	chosen, placed, truncated := e.Selector.ChooseVictims(&preemption.Query{
-		Timing: s.Timing, Size: *size, End: end, Yields: yields,
+		Timing: s.Timing, Size: *size, End: end, YieldsAt: yields,
 		Candidates: func() []preemption.Candidate { return candidates }, Domains: domains, Veto: s.veto,
 	})
 	e.Counts.CutSearches += truncated
@@ -279,7 +279,7 @@ func (s *victimSearch) mayFree(candidates []preemption.Candidate) bool {
 	for _, c := range candidates {
 		r := c.Run.(*state.Run)
 		gpus = gpus + r.UnreservedGPUs(s.Engine.Calendar)
-		members = members + r.Held
+		members = members + r.HeldSeats
 		if gpus >= size.GPUs() {
 			return true
 		}
@@ -302,7 +302,7 @@ func (s *victimSearch) withinBudgets(candidates []preemption.Candidate) bool {
 		} else {
 			d := c.Draws[0]
 			t := totals[c.Draws[0].From]
-			totals[d.From] = total{t.all + size, max(t.limit, int(d.From.GPUs-d.Needs)+max(size, int(d.GPUs)))}
+			totals[d.From] = total{t.all + size, max(t.limit, int(d.From.GPUs-d.MinRemaining)+max(size, int(d.GPUs)))}
 		}
 	}
 	for _, t := range totals {
@@ -315,7 +315,7 @@ func (s *victimSearch) withinBudgets(candidates []preemption.Candidate) bool {
 func (s *victimSearch) unreservedFit() *placement.Result {
 	e := s.Engine
 	defer e.Cluster.Rollback(e.Cluster.Mark())
-	e.Fence(e.Calendar.Binding(e.Shapes.LatestEnd(s.Timing, &s.size, protect.Grace(s.Gang.Tier))))
+	e.HideUnavailable(e.Calendar.Cutoff(e.Shapes.LatestEnd(s.Timing, &s.size, protect.Grace(s.Gang.Tier))))
 	return e.Placer.Place(s.Timing, s.size)
 }
 
@@ -338,5 +338,5 @@ func lastResort(c *protect.Claim, v *protect.Victim) bool {
 	case v.Ground == protect.AsOwner:
 		return !gangOwner.Covers(c.GPUs) || entitlement.Of(c.Engine).Guarantees(v.Tenant, v.Tier, 0) && v.Tenant.Top() != gangOwner.Top()
 	}
-	return v.Ground == protect.ByMove && c.UpTo > protect.ByMove
+	return v.Ground == protect.ByMove && c.MaxGround > protect.ByMove
 }

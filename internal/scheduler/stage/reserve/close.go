@@ -28,19 +28,19 @@ func dueAt(p state.Promise, at time.Time, s *state.Step) time.Time {
 // blocked gang. It does not stop while the GPUs have an older run that the gang cannot preempt, because that run is
 // then the obstacle.
 func mustClose(e *state.Engine, pending *state.Pending, r *reservation.Reservation) bool {
-	since := pending.OrgLeaderSince
-	late := pending.LeadsOrganization()
+	since := pending.OrgHeadSince
+	late := pending.IsOrgHead()
 	if !late {
 		since = cmp.Or(pending.Promise.Since, e.Now)
 		late = e.Now.Sub(dueAt(pending.Promise, state.StartOf(r, e.Now), &e.Step)) >= min(pending.Estimate-pending.Done, contract.DefaultEstimate)
 	}
-	c := protect.Claim{Engine: e, Gang: pending, GPUs: contract.Smallest(pending.Spec), Guaranteed: pending.LeadsOrganization()}
+	c := protect.Claim{Engine: e, Gang: pending, GPUs: contract.FewestGPUs(pending.Spec), Guaranteed: pending.IsOrgHead()}
 	for v := range e.Runs.On(r.Holds) {
 		older := v.Began.Before(since) || v.Began.Equal(since) && !v.Backfilled && !c.Guaranteed
 		if older && v.Stop == nil && (!c.Guaranteed || c.Judge(v, false).Ground == protect.NoGround) {
 			return false
 		}
-		late = late || v.Ran(e.Now) > contract.MaxWait && v.Overran(e.Now)
+		late = late || v.TimeRunning(e.Now) > contract.MaxWait && v.Overran(e.Now)
 	}
 	return late
 }
@@ -48,7 +48,7 @@ func mustClose(e *state.Engine, pending *state.Pending, r *reservation.Reservati
 // mayStayOpen reports whether backfill on a reservation may continue. It may if the start is distant, and the gang
 // can preempt all runs that backfilled there.
 func mayStayOpen(e *state.Engine, pending *state.Pending, r *reservation.Reservation) bool {
-	if state.StartOf(r, e.Now).Sub(e.Now) <= contract.MaxDrain || pending.LeadsOrganization() || !e.Config.Reclaims() {
+	if state.StartOf(r, e.Now).Sub(e.Now) <= contract.MaxDrain || pending.IsOrgHead() || !e.Config.Reclaims() {
 		return false
 	}
 	for v := range e.Runs.On(r.Holds) {

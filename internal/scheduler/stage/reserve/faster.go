@@ -32,7 +32,7 @@ func AwaitFaster(c *place.Chooser) {
 		r := e.Calendar.Earliest(c.Timing, []placement.Size{size}, pending.Reservation)
 		if r != nil && r.Start > e.Now.UnixNano() && state.StartOf(r, e.Now).Sub(pending.Submitted) <= saved/savedPerWait {
 			c.Best = &place.Option{Action: place.Wait, Reservation: r}
-			c.Declined = false
+			c.CouldStart = false
 			c.Obstacle = state.Obstacle{Code: client.WaitGPUModel}
 			return
 		}

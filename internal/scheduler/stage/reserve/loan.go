@@ -23,13 +23,13 @@ func canLend(e *state.Engine, holder *state.Pending, borrowerTier *state.Tier, s
 	if holder == nil {
 		return false
 	}
-	return holder.Tier.Priority >= borrowerTier.Priority || saves && entitlement.Of(e).WithinGuarantee(holder, contract.Smallest(holder.Spec))
+	return holder.Tier.Priority >= borrowerTier.Priority || saves && entitlement.Of(e).WithinGuarantee(holder, contract.FewestGPUs(holder.Spec))
 }
 
 // MayBorrow reports whether a gang may start on GPUs that are reserved before it would end.
 func MayBorrow(c *place.Chooser) bool {
 	pending := c.Gang
-	return protect.Yields(&c.Engine.Config, pending) && c.Phase == state.ByShare && !c.Order.WithinGuarantee(pending, contract.Smallest(pending.Spec))
+	return protect.CanBeReclaimed(&c.Engine.Config, pending) && c.Phase == state.ByShare && !c.Order.WithinGuarantee(pending, contract.FewestGPUs(pending.Spec))
 }
 
 // LoanFor returns the loan under which a gang would start on a placement, given the pass's current reservations.
@@ -39,17 +39,17 @@ func LoanFor(p *order.Pass, pending *state.Pending, placed *placement.Result) st
 		return state.Loan{}
 	}
 	end := e.TimeAt(placed.End)
-	saves := protect.Yields(&e.Config, pending)
+	saves := protect.CanBeReclaimed(&e.Config, pending)
 	if l := backfillLoan(e, pending, placed); l.Lender != "" {
 		return l
 	}
 	if lender := uploadingBefore(p, pending, placed); lender != nil {
 		return state.Loan{Lender: lender.ID, Passed: []gang.ID{lender.ID}, Due: end.Add(contract.MaxWait), Backfill: true}
 	}
-	if h := admit.PassedQuotaHold(pending, placed.Size.GPUs()); h != nil {
+	if h := admit.BorrowedQuotaHold(pending, placed.Size.GPUs()); h != nil {
 		return state.Loan{Lender: h.Gang.ID, Due: state.Earlier(end, e.Now.Add(h.Window)).Add(contract.MaxWait), Backfill: true}
 	}
-	if saves || !protect.ReturnsTurn(e, pending) {
+	if saves || !protect.MayTakeTurn(e, pending) {
 		return state.Loan{}
 	}
 	for _, lender := range e.Queue.Displaced {
@@ -65,7 +65,7 @@ func backfillLoan(e *state.Engine, pending *state.Pending, placed *placement.Res
 	var lender *state.Pending
 	for _, res := range e.Calendar.All() {
 		holder := e.Queue.Holder(res)
-		if !res.Overlaps(placed.Members) || !canLend(e, holder, pending.Tier, protect.Yields(&e.Config, pending)) {
+		if !res.Overlaps(placed.Members) || !canLend(e, holder, pending.Tier, protect.CanBeReclaimed(&e.Config, pending)) {
 			continue
 		}
 		if holder.Tier.Priority >= pending.Tier.Priority {
@@ -96,7 +96,7 @@ func backfillLoan(e *state.Engine, pending *state.Pending, placed *placement.Res
 func uploadingBefore(p *order.Pass, pending *state.Pending, placed *placement.Result) *state.Pending {
 	for _, lender := range p.Engine.Queue.Uploading {
 		atHome := func(m gang.Member) bool { return slices.Contains(lender.Home, m.Node) }
-		if lender.Tier == pending.Tier && !lender.Held && p.Order.RankOf(lender).Compare(p.Order.RankOf(pending)) < 0 && slices.ContainsFunc(placed.Members, atHome) {
+		if lender.Tier == pending.Tier && !lender.Held && p.Order.SortKeyOf(lender).Compare(p.Order.SortKeyOf(pending)) < 0 && slices.ContainsFunc(placed.Members, atHome) {
 			return lender
 		}
 	}
@@ -149,17 +149,17 @@ func LoanOption(c *place.Chooser) *place.Option {
 	if !MayBorrow(c) || !e.Shapes.FitsFree(c.Sizes) || admit.OverQuota(pending) {
 		return nil
 	}
-	until := e.Now.Add(protect.Commitment(&e.Config, pending)).UnixNano()
+	until := e.Now.Add(protect.MinHoldTime(&e.Config, pending)).UnixNano()
 	for _, size := range c.Sizes {
 		if !e.Shapes.Fits(&size) {
 			continue
 		}
 		mark := e.Cluster.Mark()
-		c.Lanes.HideForbidden(&size)
-		e.Calendar.FenceWhere(func(r *reservation.Reservation) bool {
+		c.Evictions.HideForbidden(&size)
+		e.Calendar.HideReservedWhere(func(r *reservation.Reservation) bool {
 			return r.Start < until || !canLend(e, e.Queue.Holder(r), pending.Tier, true)
 		})
-		e.Calendar.FenceWindows(e.Shapes.LatestEnd(c.Timing, &size, 0))
+		e.Calendar.HideWindows(e.Shapes.LatestEnd(c.Timing, &size, 0))
 		placed := e.Placer.Place(c.Timing, size)
 		e.Cluster.Rollback(mark)
 		if placed != nil {
@@ -174,7 +174,7 @@ func QuickestToYield(p *order.Pass, q *state.Subqueue) (quickest *state.Pending)
 	e := p.Engine
 	for _, pending := range q.All()[:min(len(q.All()), contract.MaxLookahead)] {
 		waited := e.Now.Sub(pending.Submitted) >= e.Config.LongWait() || !pending.Shape.LoadMatters
-		if p.BlockedAtFront(pending) || !waited || !protect.Yields(&e.Config, pending) || !admit.WaitsForGPUs(e, pending) || admit.OverQuota(pending) {
+		if p.BlockedAtFront(pending) || !waited || !protect.CanBeReclaimed(&e.Config, pending) || !admit.WaitsForGPUs(e, pending) || admit.OverQuota(pending) {
 			continue
 		}
 		if quickest == nil || protect.MinRun(&e.Config, protect.PendingRestartCost(pending)) < protect.MinRun(&e.Config, protect.PendingRestartCost(quickest)) {

@@ -56,7 +56,7 @@ func lenderOf(e *state.Engine, r *state.Run) *state.Pending {
 		if lender != nil && holder == lender {
 			break
 		}
-		if !canLend(e, holder, r.Tier, saves) || !res.Overlaps(r.Place) || (lender == nil || !saves) && !protect.Passed(r, holder) {
+		if !canLend(e, holder, r.Tier, saves) || !res.Overlaps(r.Place) || (lender == nil || !saves) && !protect.StartedOnReservation(r, holder) {
 			continue
 		}
 		if next == nil || res.Start < next.Reservation.Start {
@@ -70,7 +70,7 @@ func lenderOf(e *state.Engine, r *state.Run) *state.Pending {
 // other runs and earlier reservations on the lender's reserved GPUs have ended. It returns the zero time if the
 // lender does not need the GPUs or cannot take them.
 func expectedReturn(e *state.Engine, r *state.Run, lender *state.Pending) time.Time {
-	c := protect.Claim{Engine: e, Gang: lender, GPUs: contract.Smallest(lender.Spec), UpTo: protect.ByLoan}
+	c := protect.Claim{Engine: e, Gang: lender, GPUs: contract.FewestGPUs(lender.Spec), MaxGround: protect.ByLoan}
 	if r.Loan.Missed >= maxMissed || lender.Reservation == nil || !lender.Reservation.Overlaps(r.Place) || c.MayStop(r).Ground == protect.NoGround {
 		return time.Time{}
 	}
@@ -86,7 +86,7 @@ func expectedReturn(e *state.Engine, r *state.Run, lender *state.Pending) time.T
 		if ahead == lender.Reservation {
 			break
 		}
-		if ahead.Start <= lender.Reservation.Start && ahead.Shares(lender.Reservation) && !ahead.Overlaps(r.Place) {
+		if ahead.Start <= lender.Reservation.Start && ahead.SharesGPUs(lender.Reservation) && !ahead.Overlaps(r.Place) {
 			at = state.Later(at, e.TimeAt(ahead.Until))
 		}
 	}

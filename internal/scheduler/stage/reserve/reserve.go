@@ -12,7 +12,7 @@ import (
 )
 
 // Add adds a blocked gang's reservation to the calendar, and decides whether other gangs may still backfill on it.
-func Enter(p *order.Pass, pending *state.Pending, r *reservation.Reservation, phase state.Phase) {
+func Add(p *order.Pass, pending *state.Pending, r *reservation.Reservation, phase state.Phase) {
 	e := p.Engine
 	wasClosed := pending.Reservation != nil && pending.Reservation.From == math.MinInt64
 	switch {
@@ -27,7 +27,7 @@ func Enter(p *order.Pass, pending *state.Pending, r *reservation.Reservation, ph
 	}
 	r.Owner = pending.ID
 	r.Need = pending.Spec.NodeNeed()
-	r.Idle = r.Free()
+	r.Idle = r.FreeGPUs()
 	if pending.Reservation == nil {
 		e.Queue.Reserved = append(e.Queue.Reserved, pending)
 	}
@@ -81,7 +81,7 @@ const ExtraReservations = 32
 // all other GPUs and keep its excess. The result is false for a distant reservation, because more of those would only
 // hinder backfill.
 func GainsNoShare(e *state.Engine, pending *state.Pending) bool {
-	if state.StartOf(pending.Reservation, e.Now).Sub(e.Now) > order.KeepPosition || e.Config.Policy.Arrival {
+	if state.StartOf(pending.Reservation, e.Now).Sub(e.Now) > order.StickyAfter || e.Config.Policy.Arrival {
 		return false
 	}
 	for a := pending.Tenant; a != nil; a = a.Parent() {
@@ -89,8 +89,10 @@ func GainsNoShare(e *state.Engine, pending *state.Pending) bool {
 		foreign := func(h reservation.Hold) bool {
 			return !slices.ContainsFunc(e.Runs.ByNode[h.Timeline.Node], func(s *state.Seat) bool { return s.Run != nil && within(s.Run.Tenant) && s.GPUs&h.GPUs != 0 })
 		}
-		heavier := func(l *state.Line) bool { return l.GPUs > 0 && !within(l.Tenant) && l.Tenant.Heavier(pending.Tenant) }
-		if !slices.ContainsFunc(pending.Reservation.Holds, foreign) && slices.ContainsFunc(pending.Tier.Lines, heavier) {
+		heavier := func(l *state.TenantLine) bool {
+			return l.RequestedGPUs > 0 && !within(l.Tenant) && l.Tenant.Heavier(pending.Tenant)
+		}
+		if !slices.ContainsFunc(pending.Reservation.Holds, foreign) && slices.ContainsFunc(pending.Tier.TenantLines, heavier) {
 			return true
 		}
 	}

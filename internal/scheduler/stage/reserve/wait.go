@@ -50,7 +50,7 @@ func OfferWarmWait(c *place.Chooser, closed *reservation.Reservation) {
 	if !c.Gang.Shape.AnyParked(e.Cluster) {
 		return
 	}
-	if r := e.Calendar.EarliestParked(c.Timing, c.Sizes); r != nil && r.Start > e.Now.UnixNano() && c.Lanes.Allows(r) {
+	if r := e.Calendar.EarliestParked(c.Timing, c.Sizes); r != nil && r.Start > e.Now.UnixNano() && c.Evictions.Allows(r) {
 		offerWait(c, r)
 	}
 }
@@ -65,7 +65,7 @@ func OfferColdWait(c *place.Chooser, closed *reservation.Reservation) {
 		if r := e.Calendar.Earliest(c.Timing, c.Sizes, pending.Reservation); r != nil {
 			offerWait(c, r)
 		}
-	} else if r := e.Calendar.Earliest(c.Timing, c.Sizes, nil); r != nil && r.Start > e.Now.UnixNano() && c.Lanes.Allows(r) {
+	} else if r := e.Calendar.Earliest(c.Timing, c.Sizes, nil); r != nil && r.Start > e.Now.UnixNano() && c.Evictions.Allows(r) {
 		offerWait(c, r)
 	}
 }

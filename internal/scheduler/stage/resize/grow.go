@@ -27,7 +27,7 @@ func Grow(p *order.Pass, tiers []*state.Tier) {
 	}
 	backlog := place.CurrentContention(e).Backlog
 	for _, r := range e.Runs.Elastic {
-		if len(r.Spec.Elastic) == 0 || backlog[r.Tier.Rank] > 0 && !state.After(r.End, contract.DeadlineOf(r.Spec)) || r.Tier.Rank >= len(tiers) ||
+		if len(r.Spec.Elastic) == 0 || backlog[r.Tier.Index] > 0 && !state.Exceeds(r.End, contract.DeadlineOf(r.Spec)) || r.Tier.Index >= len(tiers) ||
 			r.Stop != nil || !e.Config.Policy.Checkpoints(r.Spec) || r.Loading(e.Now) {
 			continue
 		}
@@ -51,7 +51,7 @@ func largerPlacement(p *order.Pass, r *state.Run) (best *placement.Result) {
 	pending := r.Requeued(p.Engine.Now)
 	save := r.Spec.Checkpoint.Cost + r.UploadTime
 	timing := pending.Timing(e.Now)
-	lanes := place.BackfillClaim(e, r.Tier, r.Shape)
+	lanes := place.BackfillEvictionRules(e, r.Tier, r.Shape)
 	for _, size := range pending.Sizes {
 		addedGPUs := size.GPUs() - r.Size.GPUs()
 		if addedGPUs <= 0 || addedGPUs > e.Cluster.GPUs(cluster.Free) || size.GPUs() > r.Spec.GPUs || admit.ExceededQuota(pending, addedGPUs) != nil || !repaysGrowth(e, r, &size) {
@@ -60,8 +60,8 @@ func largerPlacement(p *order.Pass, r *state.Run) (best *placement.Result) {
 		mark := e.Cluster.Mark()
 		lanes.HideForbidden(&size)
 		e.Selector.Vacate(r)
-		e.Calendar.Fence(reservation.Never)
-		e.Calendar.FenceWindows(e.Shapes.LatestEnd(timing, &size, save))
+		e.Calendar.HideReserved(reservation.Never)
+		e.Calendar.HideWindows(e.Shapes.LatestEnd(timing, &size, save))
 		var placed *placement.Result
 		for _, from := range []place.Source{place.OnWarm, place.OnParked, place.Anywhere} {
 			if restricted, possible := from.Restrict(e.Cluster, r.Shape, size); possible && placed == nil {

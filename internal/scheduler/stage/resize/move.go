@@ -19,17 +19,17 @@ import (
 func Destination(e *state.Engine, r *state.Run, speed float64) (best *placement.Result) {
 	pending := r.Requeued(e.Now)
 	at := slices.IndexFunc(pending.Sizes, func(size placement.Size) bool { return size.GPUs() == r.Size.GPUs() })
-	if at < 0 || r.Held < len(r.Seats) {
+	if at < 0 || r.HeldSeats < len(r.Seats) {
 		return nil
 	}
 	size := pending.Sizes[at]
 	timing := pending.Timing(e.Now.Add(r.SaveTime() + r.UploadTime))
 	defer e.Cluster.Rollback(e.Cluster.Mark())
-	end := e.Calendar.Binding(e.Shapes.LatestEnd(timing, &size, 0))
-	e.Calendar.FenceWindows(end)
+	end := e.Calendar.Cutoff(e.Shapes.LatestEnd(timing, &size, 0))
+	e.Calendar.HideWindows(end)
 	// The run may use the GPUs of a reservation that waits for this run anyway, which loses little.
-	e.Calendar.FenceWhere(func(res *reservation.Reservation) bool {
-		return res.From < e.Calendar.Binding(0) || res.From < end && !res.Overlaps(r.Place)
+	e.Calendar.HideReservedWhere(func(res *reservation.Reservation) bool {
+		return res.From < e.Calendar.Cutoff(0) || res.From < end && !res.Overlaps(r.Place)
 	})
 	size.Avoid = slices.Concat(size.Avoid, r.Disfavor)
 	for _, model := range e.Placer.ModelsFor(size.Request) {
@@ -51,7 +51,7 @@ func HoldFor(p *order.Pass, r *state.Run, placed *placement.Result, by time.Time
 	if placed.Size.GPUs() == r.Size.GPUs() {
 		addedGPUs = r.Size.GPUs() // A moving run must keep its quota while it waits for the other victims to stop.
 	}
-	p.Commit(&state.Plan{Owner: r.ID, Resizes: true, Target: placed, Holds: p.Engine.Calendar.HoldsOf(placed.Members), By: by, Loan: r.Loan, Tenant: r.Tenant, More: addedGPUs}, nil)
+	p.Commit(&state.Plan{Owner: r.ID, Resizes: true, Target: placed, Holds: p.Engine.Calendar.HoldsOf(placed.Members), GraceEnd: by, Loan: r.Loan, Tenant: r.Tenant, AddedGPUs: addedGPUs}, nil)
 }
 
 // MoveToFaster moves runs to much faster GPUs that no pending gang can use. It tries a limited number of runs,
@@ -70,8 +70,8 @@ func MoveToFaster(p *order.Pass, tiers []*state.Tier) {
 		hasFreeNodes := func(model string) bool {
 			return r.Shape.SpeedOn(model) >= speed && e.Cluster.Root().NodesWith(cluster.Free, model, r.Size.PerNode) >= r.Shape.Sizes[len(r.Shape.Sizes)-1].Members
 		}
-		if at.IsZero() || at.After(e.Now) || r.Stop != nil || r.Spec.Pinned || r.Starting(&e.Config, e.Now) || r.Protection.Until > e.Now.UnixNano() ||
-			r.Tier.Rank >= len(tiers) || !slices.ContainsFunc(e.Placer.ModelsFor(r.Size.Request), hasFreeNodes) {
+		if at.IsZero() || at.After(e.Now) || r.Stop != nil || r.Spec.Pinned || r.FirstStepOverdue(&e.Config, e.Now) || r.Protection.Until > e.Now.UnixNano() ||
+			r.Tier.Index >= len(tiers) || !slices.ContainsFunc(e.Placer.ModelsFor(r.Size.Request), hasFreeNodes) {
 			continue
 		}
 		tried++

@@ -32,7 +32,7 @@ const (
 type NVML interface {
 	Usage(uuid string) (gpu.Usage, error)
 	Minor(uuid string) (int, error)
-	Throttle(uuid string) ([]string, error)
+	ThrottleReasons(uuid string) ([]string, error)
 }
 
 // Opener returns a function that opens NVML, and caches it after the first success. A node that simulates its GPUs

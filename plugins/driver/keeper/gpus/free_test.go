@@ -21,7 +21,7 @@ func (f usageFunc) Usage(uuid string) (gpu.Usage, error) { return f(uuid) }
 
 func (f usageFunc) Minor(string) (int, error) { return 0, nil }
 
-func (f usageFunc) Throttle(string) ([]string, error) { return nil, nil }
+func (f usageFunc) ThrottleReasons(string) ([]string, error) { return nil, nil }
 
 func (f usageFunc) open() (NVML, error) { return f, nil }
 

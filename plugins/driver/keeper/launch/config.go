@@ -84,7 +84,7 @@ func (c *Config) RestoreWarning() string { return c.d.Restored.Warning() }
 
 // StartServing starts the run's background service, if a hook has set one. It must be called once all ranks have
 // received the run. On member 0, it returns what the other members need to join.
-func (c *Config) Started() (masterPort uint32, rshTicket []byte) {
+func (c *Config) StartServing() (masterPort uint32, rshTicket []byte) {
 	if c.d.Serve != nil {
 		go c.d.Serve()
 	}

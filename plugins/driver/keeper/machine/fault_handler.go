@@ -128,7 +128,7 @@ func (h *faultHandler) applyExit(e Exited, detail string) {
 		h.stopper.failRun(r, e.Local, runner.Error{Class: gang.ClassExit, Retryable: true, Message: description, ExitCode: e.Exit.Code})
 	default:
 		exit := lane.Exit{Code: e.Exit.Code, Signal: int(e.Exit.Signal), OutOfMemory: e.OutOfMemory}
-		h.rankLost(e.Local, exit, description, KilledBy(e))
+		h.rankLost(e.Local, exit, description, ExitReport(e))
 	}
 }
 
@@ -198,7 +198,7 @@ func (h *faultHandler) exitedWhileClosing(e Exited) {
 		return
 	}
 	if e.BeforeStop && e.Exit.Signal != 0 && h.closer.wasCancelled() {
-		h.reportExit(r, e.Local, KilledBy(e))
+		h.reportExit(r, e.Local, ExitReport(e))
 	}
 }
 
@@ -213,7 +213,7 @@ func (h *faultHandler) reportExit(r *run, local int, report *linkpb.RankExit) {
 }
 
 // ExitReport returns the report of a rank's exit, without the rank and attempt fields.
-func KilledBy(e Exited) *linkpb.RankExit {
+func ExitReport(e Exited) *linkpb.RankExit {
 	return &linkpb.RankExit{
 		ExitCode:    int32(e.Exit.Code),
 		Signal:      int32(e.Exit.Signal),

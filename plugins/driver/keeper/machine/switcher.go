@@ -130,7 +130,7 @@ func (s *switcher) switchModel(order *linkpb.KeeperOrder, o *linkpb.Switch) {
 		s.out.refuse(order, why)
 		return
 	}
-	s.parking.models().Rank(o.GetRanking())
+	s.parking.models().SetRanking(o.GetRanking())
 	sw, switching := s.parking.orderedSwitch()
 	if switching && sw.Key == modelOf(run) && sw.For == AttemptOf(run) {
 		return

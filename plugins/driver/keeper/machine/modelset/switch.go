@@ -74,7 +74,7 @@ func (s *Set) Switching() (Switch, bool) {
 }
 
 // SetRanking records the leader's list of the models to keep, the most valuable first.
-func (s *Set) Rank(ranking []string) { s.models.setRanking(ranking) }
+func (s *Set) SetRanking(ranking []string) { s.models.setRanking(ranking) }
 
 // BeginSwitch starts a switch, replacing any unfinished one.
 func (s *Set) BeginSwitch(attempt runner.Attempt, key Key) {
