@@ -25,7 +25,8 @@ func startPlainProgram(t *testing.T, edit func(*gang.Spec)) *barrierWorld {
 	w.noProtocol = true
 	w.runSteps = 1_000_000
 	w.onSave = func(k *simKeeper, a msg.SaveRun) {
-		w.members[k.firstRank/8], w.order = k, a
+		w.members[k.firstRank/8] = k
+		w.order = a
 		if a.Collect {
 			w.storeShards(k, a.Step)
 		}

@@ -280,7 +280,8 @@ func TestWatch_SurvivesServerRestart(t *testing.T) {
 }
 
 func TestWatch_FollowsOnlyItsOwnNamespace(t *testing.T) {
-	home, late := openClient(t, nomadAgent(t)), openClient(t, nomadAgent(t))
+	home := openClient(t, nomadAgent(t))
+	late := openClient(t, nomadAgent(t))
 	late.namespace = "late"
 	late.api.SetNamespace(late.namespace)
 	before := startWatch(t, late)

@@ -53,7 +53,8 @@ func TestLane_OpensOnlyItsOwnGPUs(t *testing.T) {
 	for line := range strings.Lines(string(result.Stdout)) {
 		got = append(got, strings.TrimSpace(line[strings.LastIndex(line, ":")+1:]))
 	}
-	denied, allowed := "Operation not permitted", "No such device or address"
+	denied := "Operation not permitted"
+	allowed := "No such device or address"
 	if want := []string{denied, denied, allowed, denied, allowed, denied, denied, denied, "others"}; !slices.Equal(got, want) {
 		t.Errorf("GPUs 0 to 7: %q, want %q", got, want)
 	}

@@ -135,7 +135,8 @@ func TestLimits_SharedCores(t *testing.T) {
 	}
 	ours, theirs := cpuTicks(ranks...), cpuTicks(pid)
 	eventually(t, "the neighbor has run", func() bool { return cpuTicks(pid) >= theirs+40 })
-	ours, theirs = cpuTicks(ranks...)-ours, cpuTicks(pid)-theirs
+	ours = cpuTicks(ranks...) - ours
+	theirs = cpuTicks(pid) - theirs
 	if ours < theirs/10 || ours > theirs*2/3 {
 		t.Errorf("the lane ran for %d ticks while its neighbor ran for %d", ours, theirs)
 	}

@@ -126,7 +126,8 @@ func (im *Image) resolve(ctx context.Context, ref name.Reference, isStored func(
 		return err
 	}
 	digest, err := selected.Digest()
-	im.Target, im.Digest = target.Digest.String(), digest.String()
+	im.Target = target.Digest.String()
+	im.Digest = digest.String()
 	if err != nil || isStored(im.Digest) {
 		return err
 	}

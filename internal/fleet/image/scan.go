@@ -177,7 +177,8 @@ func (t *tree) locate(name string) (entry, error) {
 		case n.kind == tar.TypeDir:
 			at.dir = n
 		case n.kind == tar.TypeSymlink && links < maxSymlinks:
-			links, rest = links+1, n.target+"/"+rest
+			links = links + 1
+			rest = n.target + "/" + rest
 			if path.IsAbs(rest) {
 				at.dir = t.root
 				followedAbsoluteLink = true

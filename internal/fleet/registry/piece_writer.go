@@ -37,7 +37,8 @@ func (c *contentStore) newPieceWriter(ctx context.Context, job *importJob, path 
 func (w *pieceWriter) Write(p []byte) (int, error) {
 	for rest := p; len(rest) > 0; {
 		n := min(len(rest), weights.PieceBytes-len(w.buffer))
-		w.buffer, rest = append(w.buffer, rest[:n]...), rest[n:]
+		w.buffer = append(w.buffer, rest[:n]...)
+		rest = rest[n:]
 		if len(w.buffer) == weights.PieceBytes {
 			w.flush()
 		}
@@ -53,7 +54,8 @@ func (w *pieceWriter) flush() {
 	w.uploads.Go(func() (err error) {
 		w.content.holds.add(w.job, func() []string {
 			stored, putErr := w.content.cfg.Blobs.PutContent(w.ctx, weights.PiecePrefix, bytes.NewReader(data), "", pieceType)
-			*sum, err = stored.SHA256, putErr
+			*sum = stored.SHA256
+			err = putErr
 			if err != nil {
 				*sum = weights.Sum(data)
 				data = nil // do not reuse the buffer, because the failed request may still be reading it

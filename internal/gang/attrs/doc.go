@@ -6,7 +6,8 @@
 //  1. Add a field with omitempty to gang.Spec, and check it in Spec.Validate. If a template must allow it, use
 //     gang.Overrides and its Names. A value that acceptance computes belongs in gang.Derived, which a rerun discards.
 //  2. Add a row to table.go, and a value to samples in readers_test.go.
-//  3. Add it to client.GangRequest and client.Spec, and in internal/api to gangview.go and fullRequest in view_test.go.
+//  3. Add it to client.GangRequest, and to client.Spec under the JSON name that it has in gang.Spec. Set it in
+//     fullRequest in internal/api/view_test.go.
 //  4. Run go test ./internal/config ./internal/jobspec ./internal/api -update.
 //
 // To pass it to the ranks:

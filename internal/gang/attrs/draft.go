@@ -53,7 +53,8 @@ func (d *Draft) setFiles(v any) error {
 func (d *Draft) setProject(v any) error {
 	ids, err := decode.Texts(v)
 	if text, single := v.(string); single && text != "" {
-		ids, err = []string{text}, nil
+		ids = []string{text}
+		err = nil
 		if !UploadID.MatchString(text) {
 			d.ProjectDir = text
 		}

@@ -207,7 +207,8 @@ func TestGuard_DisconnectIsNotReportedAsARefusal(t *testing.T) {
 // The ownership check can be slow. A plugin that disconnects and reconnects during it must not be registered twice.
 func TestGuard_DetectsADisconnectDuringTheOwnershipCheck(t *testing.T) {
 	credentials := newTokens(t)
-	checkStarted, checkEnded := make(chan struct{}, 1), make(chan struct{}, 1)
+	checkStarted := make(chan struct{}, 1)
+	checkEnded := make(chan struct{}, 1)
 	a := startAgent(t, "", guardedBy(Guard{Gate: credentials.gate, Owns: func(ctx context.Context, _ string, _ gang.LaneID, _ []string) error {
 		checkStarted <- struct{}{}
 		<-ctx.Done()

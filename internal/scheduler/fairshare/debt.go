@@ -49,7 +49,8 @@ func (t *Account) Bias() float64 { return t.bias }
 
 // SetDebt replaces a tenant's debt.
 func (t *Account) SetDebt(d Debt) {
-	t.debt, t.bias = d, d.bias()
+	t.debt = d
+	t.bias = d.bias()
 	if t.parent != nil {
 		t.parent.sumDebt()
 	}

@@ -24,7 +24,8 @@ func (c *Claim) protectFairShare(v *Verdict, r *state.Run) {
 	gangOwner := c.Gang.Tenant.AccountAgainst(r.Tenant)
 	runOwner := r.Tenant.AccountAgainst(c.Gang.Tenant)
 	s := entitlement.StandingIn(e, r.Tier, r.Spec.GPU)
-	gangOwnerGPUs, runOwnerGPUs := float64(s.Held(gangOwner)), float64(s.Held(runOwner))
+	gangOwnerGPUs := float64(s.Held(gangOwner))
+	runOwnerGPUs := float64(s.Held(runOwner))
 	victimGPUs := float64(r.MinGPUsLost() + r.Surcharge())
 	wanted := float64(c.GPUs + entitlement.SurchargeOf(e, c.Gang))
 	key := budgetKey{ganginfo.ProtectedFairShare, runOwner, r.Tier, r.Spec.GPU}

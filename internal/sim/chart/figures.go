@@ -236,7 +236,8 @@ func (r *Recorder) topologyFigure() figure {
 // drawAllocation draws a row of the heat map, with one stroke for each run of columns of the same class. paths holds
 // the path of each CSS class.
 func (r *Recorder) drawAllocation(row *nodeGroup, edges []float64, y float64, paths map[string]*path) {
-	held, usable := row.heldGPUs.averages(r.now), row.usableGPUs.averages(r.now)
+	held := row.heldGPUs.averages(r.now)
+	usable := row.usableGPUs.averages(r.now)
 	class := func(i int) string {
 		if usable[i] <= row.gpus/2 {
 			return unhealthyClass

@@ -84,7 +84,8 @@ func (net *Network) transfer(now time.Duration) (moved int64) {
 func (net *Network) receive(now time.Duration, f flow, bytes int64) {
 	r := f.replica
 	v := net.versions[f.replica.Digest]
-	r.Bytes, r.Received = r.Bytes+bytes, r.Received+bytes
+	r.Bytes = r.Bytes + bytes
+	r.Received = r.Received + bytes
 	if f.from == nil {
 		v.OriginBytes += bytes
 	}

@@ -128,7 +128,8 @@ func TestInspect_CreatesThumbnailAndSpritesheet(t *testing.T) {
 		if len(r.Faults) > 0 {
 			t.Fatal(r.Faults)
 		}
-		thumbnail, sheet := decodeJPEG(t, r.Thumbnail), decodeJPEG(t, r.Spritesheet)
+		thumbnail := decodeJPEG(t, r.Thumbnail)
+		sheet := decodeJPEG(t, r.Spritesheet)
 		if thumbnail.Bounds().Max != image.Pt(360, 640) || sheet.Bounds().Max != image.Pt(1152, 2048) || Fingerprints(thumbnail) == nil {
 			t.Errorf("thumbnail %v, spritesheet %v; want a non-blank 360x640, and 1152x2048", thumbnail.Bounds(), sheet.Bounds())
 		}

@@ -90,7 +90,8 @@ func TestInputs_RefusedAndRepeatedRequestsLeaveNoImages(t *testing.T) {
 		if refused, ok := errors.AsType[*gang.RefusedError](err); !ok || refused.Field != "mask" {
 			t.Errorf("Create with a corrupt image = %v, want a refusal of the field mask", err)
 		}
-		first, other := submissionWithInputs("waves", "a", "b"), submissionWithInputs("waves", "a", "c")
+		first := submissionWithInputs("waves", "a", "b")
+		other := submissionWithInputs("waves", "a", "c")
 		other.Key = first.Key
 		if id := h.create(ctx, first).ID; h.create(ctx, first).ID != id {
 			t.Error("a retry creates another video")

@@ -76,7 +76,8 @@ func (p *Planner) update(now time.Time, r *replica, c weights.Copy) {
 	if c.Verified == r.verify {
 		r.verify = 0
 	}
-	r.unpackBytes, r.unpackTotal = c.UnpackBytes, c.UnpackTotal
+	r.unpackBytes = c.UnpackBytes
+	r.unpackTotal = c.UnpackTotal
 	if r.unpacking() {
 		p.endTransfer(now, r, c)
 	}

@@ -36,7 +36,8 @@ func TestRefusal_KeepsTheLane(t *testing.T) {
 		refused = "Accepted Error/bad_params dismiss "
 		kept    = "Ended/YIELDED/false dispatch"
 	)
-	badA, badB := rankFailure(0, "bad_params"), rankFailure(1, "bad_params")
+	badA := rankFailure(0, "bad_params")
+	badB := rankFailure(1, "bad_params")
 	for name, c := range map[string]struct {
 		events []Event
 		want   string

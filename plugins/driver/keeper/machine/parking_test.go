@@ -53,7 +53,8 @@ func (l *parkingLane) runFor(model string) *linkpb.Run {
 	l.gangs++
 	run := runOf(fmt.Sprintf("g%d", l.gangs), 1)
 	name, digest, pinned := strings.Cut(model, "#")
-	run.Model, run.ParkBytes = name, testBudget
+	run.Model = name
+	run.ParkBytes = testBudget
 	if pinned {
 		run.Pins = []*linkpb.Pin{{Kind: string(gang.PinModel), Digest: digest}}
 	}
