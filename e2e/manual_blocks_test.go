@@ -97,7 +97,7 @@ func linePattern(line string) *regexp.Regexp {
 	pattern := ""
 	end := 0
 	for _, at := range varyingText.FindAllStringIndex(line, -1) {
-		pattern = pattern + regexp.QuoteMeta(line[end:at[0]])
+		pattern += regexp.QuoteMeta(line[end:at[0]])
 		end = at[1]
 		switch part := strings.TrimSpace(line[at[0]:at[1]]); {
 		case part == "":

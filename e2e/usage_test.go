@@ -122,7 +122,7 @@ func (c *testCluster) accounts() (byTenant map[string]int64, total int64) {
 	for _, p := range pairs {
 		if millis := gpuMillis(c.t, p.Value); millis > 0 {
 			byTenant[strings.TrimPrefix(p.Key, "gangd/ledger/")] = millis
-			total = total + millis
+			total += millis
 		}
 	}
 	return byTenant, total

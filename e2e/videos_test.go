@@ -357,8 +357,8 @@ func (c *testCluster) requireCharges(users []user, created []requestedVideo) {
 		for _, day := range usage.Days { // the test may span midnight
 			amount, err := video.ParseMoney(day.Cost.Amount)
 			must(c.t, err)
-			sum = sum + amount
-			videos = videos + day.Videos
+			sum += amount
+			videos += day.Videos
 		}
 		c.t.Logf("%s pays %s for %d videos, which took %.1f GPU-seconds", u.tenant, sum, videos, usage.GPUSeconds)
 		if sum != cost[u.tenant] || videos != count[u.tenant] || sum == 0 {

@@ -168,7 +168,7 @@ func (c *customer) checkVideos() {
 	charged := video.Money(0)
 	counted := 0
 	for _, day := range usage.Days {
-		charged = charged + c.money(day.Cost)
+		charged += c.money(day.Cost)
 		counted = counted + day.Videos + day.Others
 	}
 	if n := len(c.ordered); charged == 0 || charged != price*video.Money(n) || counted != n || len(c.events) != n {

@@ -18,7 +18,7 @@ import (
 	"github.com/gangd/gangd/internal/video/moderation"
 )
 
-func TestModeration_ReportsIneffectiveSettings(t *testing.T) {
+func TestModerationSettings_ReportsIneffectiveOnes(t *testing.T) {
 	classifier := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, `{"results": [{"flagged": false, "category_scores": {"hate": 0, "sexual": 0.6},
 			"category_applied_input_types": {"hate": [], "sexual": ["image"]}}]}`)

@@ -39,7 +39,7 @@ func (s *Server) listPage(r *http.Request, filter ganginfo.Selection, withArchiv
 		}
 		var added int
 		rows, added = order.Merge(rows, archived)
-		total = total + added
+		total += added
 		next = archived.Next
 		out.Incomplete = rest.Incomplete(err != nil, archived.Indexing)
 		out.TotalIsMinimum = out.Incomplete != "" || filter.After != nil || next != nil || len(rows) > limit

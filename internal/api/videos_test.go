@@ -48,7 +48,7 @@ func (s *videoAgent) setState(t *testing.T, id video.ID, state video.State, chan
 	t.Helper()
 	if err := s.find(id, func(_ int, v *video.View) {
 		v.State = state
-		v.Updated = v.Updated + 1
+		v.Updated++
 		if state.Terminal() {
 			v.Ended = 1796085460000
 		}

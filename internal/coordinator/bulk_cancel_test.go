@@ -36,7 +36,7 @@ func TestBulkCancellation_WaitsForTheArchive(t *testing.T) {
 				t.Fatal(a.Err)
 			case msg.ArchiveGang:
 				inputs = append(inputs, msg.GangArchived{Gang: a.Gang.ID})
-				archived = archived + 1
+				archived++
 			}
 		}
 	}

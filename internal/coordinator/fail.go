@@ -63,7 +63,7 @@ func (st *stopper) rootCause(g *gangs.Gang, kind failure.Kind, why string, culpr
 	}
 	if g.JustResumed(st.step.Now()) && mayBeSymptom(kind) {
 		kind = failure.LeaderUnavailable
-		why = why + "; the gang had been paused for lack of a leader, which can trigger a program's own timeouts"
+		why += "; the gang had been paused for lack of a leader, which can trigger a program's own timeouts"
 	}
 	if l := g.UnresponsiveMember(); l != nil && mayBeSymptom(kind) {
 		kind, why, culprit = st.blameUnresponsive(g, l, why)

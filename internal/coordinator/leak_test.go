@@ -61,7 +61,7 @@ func (w *world) sizeOf(prefix string) (total int) {
 	found := false
 	for key, n := range sizes(w.core) {
 		if strings.HasPrefix(key, prefix) {
-			total = total + n
+			total += n
 			found = true
 		}
 	}

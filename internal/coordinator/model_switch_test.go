@@ -431,7 +431,7 @@ func TestParkBudget_IsThatOfTheLanesTemplateVersion(t *testing.T) {
 		}
 		id := w.submit(spec)
 		if c.changed {
-			w.version = w.version + 1
+			w.version++
 			w.parkBytes = 0
 			w.send(msg.TemplateSeen{Name: "ddim", Version: w.version})
 		}

@@ -153,7 +153,7 @@ func TestReorder_NeverSpansTransactions(t *testing.T) {
 		if len(out.Batches) > 1 {
 			t.Fatalf("a reorder of %d gangs takes %d transactions, want 1", i+1, len(out.Batches))
 		}
-		moved = moved + len(out.Batches)
+		moved += len(out.Batches)
 		refused = refused + 1 - len(out.Batches)
 	}
 	if moved == 0 || refused == 0 {

@@ -235,8 +235,8 @@ func (c *saveCase) followAttempt() {
 func (c *saveCase) runProgram() error {
 	if len(c.pending) == 0 && len(c.members) > 0 && !c.now.Before(c.nextAt) && (c.requested || !c.OnSignal) &&
 		!slices.ContainsFunc(c.members, func(k *saveKeeper) bool { return !c.isAlive(k) }) {
-		c.save = c.save + 1
-		c.begun = c.begun + 1
+		c.save++
+		c.begun++
 		c.requested = false
 		c.pending = c.operations(c.rng, c.now, c.save, c.bests[c.save])
 		c.logf("save %d begins; best: %t", c.save, c.bests[c.save])

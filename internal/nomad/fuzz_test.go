@@ -97,9 +97,9 @@ func checkForeignUsage(t *testing.T, u *foreignUsage) {
 	sums := make(map[*nodeUsage]nodeUsage)
 	for _, usage := range u.allocations {
 		sum := sums[usage.node]
-		sum.allocations = sum.allocations + 1
-		sum.cpuMHz = sum.cpuMHz + int(usage.cpuMHz)
-		sum.memoryMiB = sum.memoryMiB + int(usage.memoryMiB)
+		sum.allocations++
+		sum.cpuMHz += int(usage.cpuMHz)
+		sum.memoryMiB += int(usage.memoryMiB)
 		sums[usage.node] = sum
 	}
 	for id, total := range u.nodes {

@@ -81,8 +81,8 @@ func (e *Engine) Shares(now time.Time) client.Shares {
 	for _, t := range tenants {
 		out.Tenants = append(out.Tenants, row(t))
 		if org := t.Parent(); org != nil {
-			waiting[org] = waiting[org] + waiting[t]
-			wanted[org] = wanted[org] + wanted[t]
+			waiting[org] += waiting[t]
+			wanted[org] += wanted[t]
 		}
 	}
 	for _, org := range e.state.Ledger.Organizations() {

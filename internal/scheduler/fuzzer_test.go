@@ -340,7 +340,7 @@ func (fz *fuzzer) Requeue(t *rapid.T) {
 	if g.Spec.Checkpoint != nil {
 		g.Done += time.Duration(rapid.IntRange(0, 60).Draw(t, "done")) * time.Second
 	}
-	g.Attempt = g.Attempt + 1
+	g.Attempt++
 	g.Accepted = true
 	if rapid.Bool().Draw(t, "avoid") {
 		g.Avoid = []string{fz.anyNode(id)}

@@ -162,7 +162,7 @@ func TestNodeSets_AreObeyedUnderRandomEvents(t *testing.T) {
 				}
 			}
 			running = append(running, release)
-			starts = starts + 1
+			starts++
 		}
 	}
 	if starts < 100 {

@@ -246,7 +246,7 @@ func (s *script) events(c command) []Event {
 		return []Event{Submit{s.submitted(c)}}
 	case "requeue":
 		g := s.gangs[id]
-		g.Attempt = g.Attempt + 1
+		g.Attempt++
 		g.Accepted = true
 		g.Avoid = c.list("avoid")
 		return []Event{Submit{*g}}

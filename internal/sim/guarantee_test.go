@@ -192,12 +192,12 @@ func (w *guaranteeWatch) checkRecord(r Record) error {
 	case Submitted:
 		w.pending++
 	case Started:
-		w.pending = w.pending - 1
-		w.running = w.running + 1
+		w.pending--
+		w.running++
 		w.since = -1
 	case Stopped:
-		w.pending = w.pending + 1
-		w.running = w.running - 1
+		w.pending++
+		w.running--
 	case Finished, Rejected:
 		w.pending--
 	}

@@ -52,7 +52,7 @@ func (ls *laneSet) setupTime(w *world, spec *gang.Spec, d scheduler.Start) (long
 		key := spec.LaneKey()
 		if l := ls.find(w.nodes[m.Node], cluster.MaskOf(m.GPUs)); ls.canSwitch(l, key) {
 			longest = max(longest, ls.switchTime(l, key))
-			cold = cold - 1
+			cold--
 			if slices.Contains(l.ram.parked, key) {
 				woken++
 			}

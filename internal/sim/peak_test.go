@@ -178,8 +178,8 @@ func benchPeakHour(b *testing.B, parks bool) {
 				e.Engine = scheduler.New(peakRules(s))
 				goodput, delay := runPeakHour(b, s, e)
 				goodputs = append(goodputs, goodput)
-				goodputSum = goodputSum + goodput
-				delaySum = delaySum + delay
+				goodputSum += goodput
+				delaySum += delay
 			}
 			b.ReportMetric(100*goodputSum/float64(b.N), "goodput-%")
 			b.ReportMetric(100*slices.Min(goodputs), "min-goodput-%")

@@ -125,10 +125,10 @@ func (w *world) checkAccounts() {
 			w.t.Fatalf("%v", err)
 		}
 		u := got[day.Tenant]
-		u.GPUMillis = u.GPUMillis + day.GPUMillis
-		u.Cost = u.Cost + day.Cost
-		u.Videos = u.Videos + day.Videos
-		u.Unsuccessful = u.Unsuccessful + day.Unsuccessful
+		u.GPUMillis += day.GPUMillis
+		u.Cost += day.Cost
+		u.Videos += day.Videos
+		u.Unsuccessful += day.Unsuccessful
 		got[day.Tenant] = u
 	}
 	unused := func(_ string, u Usage) bool { return u == Usage{} }

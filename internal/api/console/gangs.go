@@ -76,7 +76,7 @@ func (s *Snapshot) Gangs(tenant string, f Filter) (gangs []*ganginfo.Summary, pa
 		total++
 		if len(gangs) == PageSize && page < f.Page {
 			gangs = gangs[:0]
-			page = page + 1
+			page++
 		}
 		if len(gangs) < PageSize {
 			gangs = append(gangs, g)

@@ -43,7 +43,7 @@ func newNomadGate(t *testing.T) (*NomadGate, *fakeNomad) {
 	g.now = time.Now
 	identify := func(_ context.Context, secret string) (identity auth.NomadIdentity, err error) {
 		f.change(func(f *fakeNomad) {
-			f.lookups = f.lookups + 1
+			f.lookups++
 			identity = f.identity
 			err = f.err
 		})

@@ -53,7 +53,7 @@ func Wrap(paragraph string) string {
 			lines = append(lines, line[1:])
 			line = ""
 		}
-		line = line + word
+		line += word
 		word = ""
 	}
 	return strings.Join(append(lines, strings.TrimSpace(line+word)), "\n")

@@ -23,7 +23,7 @@ func (t *Table) Resumed(g *Gang, pausedAt time.Time) {
 	if !g.runBegan.IsZero() {
 		paused := max(0, now.Sub(step.Latest(pausedAt, time.UnixMilli(max(times.Started, times.Resumed)))))
 		paused = min(paused, now.Sub(g.runBegan)).Truncate(time.Millisecond)
-		times.PausedMillis = times.PausedMillis + paused.Milliseconds()
+		times.PausedMillis += paused.Milliseconds()
 		g.runBegan = g.runBegan.Add(paused)
 	}
 	times.Resumed = max(gang.Millis(now), times.Resumed+1)

@@ -60,8 +60,8 @@ func (x *Index) organizationSlots(rules scheduler.Config, tenant string, request
 	}
 	for _, other := range rules.Tenants {
 		if other.Organization == org {
-			used = used + x.slots(other.Name)
-			added = added + requested[other.Name]
+			used += x.slots(other.Name)
+			added += requested[other.Name]
 		}
 	}
 	return org, used, added

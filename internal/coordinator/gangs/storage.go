@@ -111,7 +111,7 @@ func (t *Table) Charge(id gang.ID, gpuMillis int64, u gang.Utilization) {
 	if g := t.Get(id); g != nil {
 		t.step.Writes().Bind((*storedGang)(g), g.maxRecordBytes())
 		r := t.edit(g)
-		r.GPUMillis = r.GPUMillis + gpuMillis
+		r.GPUMillis += gpuMillis
 		r.Utilization = r.Utilization.Plus(u)
 	}
 }

@@ -32,7 +32,7 @@ func TestForecastPace_BoundsTheDutyCycle(t *testing.T) {
 			for now := begin; now.Sub(begin) < time.Hour; now = now.Add(tickEvery) {
 				if least, ok := pace.threshold(now); ok && need >= least {
 					pace.lastStart = now
-					spent = spent + cost
+					spent += cost
 					pace.charge(cost)
 				}
 			}

@@ -309,7 +309,7 @@ func (h *Inheritance) repair(g *gang.Record, damaged map[string]*Damage, owners 
 		if h.Specs[g.ID] == nil { // the gang cannot run again
 			g.State = gang.Stopping
 			g.Target = gang.Failed
-			g.Why = g.Why + ", and its specification is missing"
+			g.Why += ", and its specification is missing"
 		}
 		h.Repairs = append(h.Repairs, gang.Change{Key: gang.RecordKey(g.ID), Value: gang.Encode(g)})
 	}

@@ -232,7 +232,7 @@ func (b *blobs) fetchWithoutManifest(key string, ranks int) (m checkpoint.Manife
 	for _, at := range slices.Sorted(maps.Keys(b.shards)) {
 		if strings.HasPrefix(at, strings.TrimSuffix(key, "manifest.json")) {
 			all = b.shards[at].state
-			parts = parts + 1
+			parts++
 		}
 	}
 	if parts < ranks {

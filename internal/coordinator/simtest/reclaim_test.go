@@ -52,8 +52,8 @@ func TestReclaimedAndMovedGangs_Finish(t *testing.T) {
 		if violated := w.simulateReclaims(); violated != "" {
 			t.Fatalf("%s\n%.20000s\nreproduce it with -drill.seed=%d", violated, w.trace.tail(), seed)
 		}
-		reclaims = reclaims + w.counts[string(scheduler.Preempted)]
-		moves = moves + w.counts[string(scheduler.Moved)]
+		reclaims += w.counts[string(scheduler.Preempted)]
+		moves += w.counts[string(scheduler.Moved)]
 	}
 	t.Logf("%d reclaims, %d moves", reclaims, moves)
 	if min(reclaims, moves) == 0 {

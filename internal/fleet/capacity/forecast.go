@@ -68,7 +68,7 @@ func (m mix) plus(p portion) mix {
 	for i := range m {
 		if m[i].key == p.key && m[i].sample.Spec.Tier == p.sample.Spec.Tier {
 			m[i].sample = p.sample
-			m[i].amount = m[i].amount + p.amount
+			m[i].amount += p.amount
 			return m
 		}
 	}
@@ -133,8 +133,8 @@ func (f *forecast) observeGang(now time.Time, g *scheduler.GangDemand, horizon t
 			sample := *g
 			sample.Spec = new(*g.Spec.WithoutParams())
 			sample.Spec.Overrides = g.Spec.Overrides.Placement()
-			b.work = b.work + obs.estimated
-			b.squares = b.squares + obs.estimated*obs.estimated
+			b.work += obs.estimated
+			b.squares += obs.estimated * obs.estimated
 			b.mix = b.mix.plus(portion{keyOf(g), &sample, obs.estimated})
 		}
 	}
@@ -150,12 +150,12 @@ func (f *forecast) dropEnded() {
 		}
 		delete(f.gangs, id)
 		if obs.used > 0 {
-			used = used + math.Ceil(obs.used)
-			estimated = estimated + math.Ceil(obs.estimated)
+			used += math.Ceil(obs.used)
+			estimated += math.Ceil(obs.estimated)
 		}
 	}
-	f.used = f.used + used
-	f.estimated = f.estimated + estimated
+	f.used += used
+	f.estimated += estimated
 }
 
 func (f *forecast) newest(n int) []bucket { return f.buckets[len(f.buckets)-n:] }
@@ -165,8 +165,8 @@ func (f *forecast) dispersion(window int) float64 {
 	work := epsilon
 	squares := 0.0
 	for _, b := range f.newest(window) {
-		work = work + b.work
-		squares = squares + b.squares/b.seconds
+		work += b.work
+		squares += b.squares / b.seconds
 	}
 	return squares / work
 }

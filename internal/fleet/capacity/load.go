@@ -136,7 +136,7 @@ func (a *allocation) use(l *load, o *offer, machines []*machine, limited bool) {
 			continue
 		}
 		taken := min(l.gpus, m.spareGPUs*o.workPerGPU)
-		m.spareGPUs = m.spareGPUs - taken/o.workPerGPU
+		m.spareGPUs -= taken / o.workPerGPU
 		m.needed = true
 		l.gpus -= taken
 		if o.spot {

@@ -105,9 +105,9 @@ func (r *round) modelsInDemand() []Model {
 	total := 0.0
 	add := func(g *scheduler.GangDemand, amount float64) {
 		if s := g.Spec; s.Model != "" {
-			gpus[s.Model] = gpus[s.Model] + amount
+			gpus[s.Model] += amount
 			newest[s.Model] = Model{s.Model, s.Pins}
-			total = total + amount
+			total += amount
 		}
 	}
 	for _, p := range r.forecast.prediction.mix {

@@ -98,7 +98,7 @@ func (r *round) consolidate(m *machine) bool {
 	}
 	for to, slots := range moved {
 		to.take(slots, r.horizon, true)
-		to.spareGPUs = to.spareGPUs - float64(slots)
+		to.spareGPUs -= float64(slots)
 		to.needed = true
 	}
 	m.spareGPUs = 0

@@ -177,7 +177,7 @@ func (t *tree) locate(name string) (entry, error) {
 		case n.kind == tar.TypeDir:
 			at.dir = n
 		case n.kind == tar.TypeSymlink && links < maxSymlinks:
-			links = links + 1
+			links++
 			rest = n.target + "/" + rest
 			if path.IsAbs(rest) {
 				at.dir = t.root

@@ -48,7 +48,7 @@ func (l *layerImport) store(ctx context.Context) (files []weights.File, _ error)
 	}
 	for _, f := range reused {
 		files = append(files, f)
-		limit = limit - f.Unpacked
+		limit -= f.Unpacked
 	}
 	if limit < 0 {
 		return nil, image.TooLarge(l.job.pull, "unpacked")
@@ -62,7 +62,7 @@ func (l *layerImport) store(ctx context.Context) (files []weights.File, _ error)
 			return nil, err
 		}
 		files = append(files, f)
-		limit = limit - f.Unpacked
+		limit -= f.Unpacked
 	}
 	w := l.content.newPieceWriter(ctx, l.job, catalog.TenantImageDir+"/"+catalog.ImageConfigFile)
 	_, _ = w.Write(gang.Encode(config)) // close returns the error

@@ -50,7 +50,7 @@ func (w *pieceWriter) flush() {
 	data := w.buffer
 	sum := new(string)
 	w.sums = append(w.sums, sum)
-	w.file.Bytes = w.file.Bytes + int64(len(data))
+	w.file.Bytes += int64(len(data))
 	w.uploads.Go(func() (err error) {
 		w.content.holds.add(w.job, func() []string {
 			stored, putErr := w.content.cfg.Blobs.PutContent(w.ctx, weights.PiecePrefix, bytes.NewReader(data), "", pieceType)

@@ -23,7 +23,7 @@ func (h *Hasher) Write(p []byte) (int, error) {
 		n := min(len(rest), PieceBytes-int(h.bytes%PieceBytes))
 		h.piece.Write(rest[:n])
 		rest = rest[n:]
-		h.bytes = h.bytes + int64(n)
+		h.bytes += int64(n)
 		if h.bytes%PieceBytes == 0 {
 			h.pieces = append(h.pieces, hex.EncodeToString(h.piece.Sum(nil)))
 			h.piece.Reset()

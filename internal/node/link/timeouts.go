@@ -58,7 +58,7 @@ func (t *timeouts) nextMessage(address string) time.Duration {
 func (t *timeouts) recordExpiry(address string) {
 	count := t.count(address) + 1
 	if time.Since(t.overloadedAt) < timeoutMemory {
-		count = count + 2
+		count += 2
 		t.overloadedAt = time.Time{}
 	}
 	t.recent[address] = expiries{count, time.Now()}

@@ -23,7 +23,7 @@ func streamToLeader(t *testing.T, s *search, address string, messages int, delay
 		case <-time.After(delay):
 			if received < messages {
 				w.onMessage(&linkpb.Leader{Self: true})
-				received = received + 1
+				received++
 				last = time.Now()
 			}
 		}

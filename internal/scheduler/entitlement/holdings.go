@@ -30,9 +30,9 @@ func countHoldings(e *state.Engine, a *fairshare.Account) holdings {
 		if r.Stop != nil {
 			gpus = min(gpus, r.Stop.To)
 		}
-		h.GPUs = h.GPUs + gpus
-		h.Pinned = h.Pinned + gpus*btoi(r.Spec.Pinned)
-		h.surcharge = h.surcharge + r.Surcharge()*btoi(gpus > 0)
+		h.GPUs += gpus
+		h.Pinned += gpus * btoi(r.Spec.Pinned)
+		h.surcharge += r.Surcharge() * btoi(gpus > 0)
 	}
 	return out
 }

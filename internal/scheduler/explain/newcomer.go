@@ -232,8 +232,8 @@ func (ex *Explainer) addLine(n *Newcomer, gangs []*state.Pending, sharesQuota bo
 			continue
 		}
 		work := float64(len(gangs)-i) * float64(rival.GPUs) * rival.Run.Seconds()
-		n.Backlog = n.Backlog + work
-		n.QuotaBacklog = n.QuotaBacklog + work*float64(btoi(sharesQuota))
+		n.Backlog += work
+		n.QuotaBacklog += work * float64(btoi(sharesQuota))
 		return
 	}
 }

@@ -108,7 +108,7 @@ func (c Contest) excess(free int) map[*Account]float64 {
 		total := 0.0
 		for i, t := range tenants {
 			demands[i] = float64(c[t].Held + c[t].Requested)
-			held = held + float64(c[t].Held)
+			held += float64(c[t].Held)
 		}
 		shares := Divide(tenants, demands, held+float64(free), make(map[*Account]float64))
 		for _, share := range shares {

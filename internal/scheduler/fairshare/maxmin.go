@@ -46,7 +46,7 @@ func Divide(tenants []*Account, demands []float64, gpus float64, granted map[*Ac
 		for n, part := range MaxMin(wants, share) {
 			i := tenantsOf[at][n]
 			shares[i] = part
-			granted[tenants[i]] = granted[tenants[i]] + part
+			granted[tenants[i]] += part
 		}
 	}
 	return shares

@@ -43,10 +43,10 @@ func (l *Ledger) organize(organizations []Organization, tenants []*Account) {
 			continue
 		}
 		o.tenants = append(o.tenants, t)
-		o.Waiting = o.Waiting + t.Waiting
-		o.Running = o.Running + t.Running
-		o.Planned = o.Planned + t.Planned
-		o.Backfilled = o.Backfilled + t.Backfilled
+		o.Waiting += t.Waiting
+		o.Running += t.Running
+		o.Planned += t.Planned
+		o.Backfilled += t.Backfilled
 		o.Surcharge += t.Surcharge
 		guaranteed[o] += t.Guaranteed
 	}
@@ -128,7 +128,7 @@ func (t *Account) sumPast() {
 // AddWaiting changes the number of pending gangs of a tenant and its organization.
 func (t *Account) AddWaiting(gangs int) {
 	for a := t; a != nil; a = a.parent {
-		a.Waiting = a.Waiting + gangs
+		a.Waiting += gangs
 		a.lightestKnown = false
 	}
 }
@@ -136,7 +136,7 @@ func (t *Account) AddWaiting(gangs int) {
 // AddRunning changes the GPUs that a tenant and its organization hold.
 func (t *Account) AddRunning(gpus int) {
 	for a := t; a != nil; a = a.parent {
-		a.Running = a.Running + gpus
+		a.Running += gpus
 		a.lightestKnown = false
 	}
 }
@@ -144,7 +144,7 @@ func (t *Account) AddRunning(gpus int) {
 // AddSurcharge changes the surcharge of a tenant and its organization.
 func (t *Account) AddSurcharge(gpus int) {
 	for a := t; a != nil; a = a.parent {
-		a.Surcharge = a.Surcharge + gpus
+		a.Surcharge += gpus
 		a.lightestKnown = false
 	}
 }

@@ -130,7 +130,7 @@ func (p *gpuPool) await(gpus int) time.Time {
 	for p.free < gpus {
 		h := heap.Pop(&p.held).(hold)
 		p.now = latest(p.now, h.until)
-		p.free = p.free + h.gpus
+		p.free += h.gpus
 	}
 	return p.now
 }

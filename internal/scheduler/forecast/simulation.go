@@ -161,7 +161,7 @@ func (s *simulation) advance(to time.Time) (finished []gang.ID, err error) {
 		switch {
 		case s.queued[g.ID] != nil: // The gang was requeued before its GPUs were free.
 		case r.stop != nil && r.stop.Cause != "":
-			g.Attempt = g.Attempt + 1
+			g.Attempt++
 			g.Done = r.saved
 			g.Accepted = true
 			g.Lost = 0 // The engine tracks lost work itself.

@@ -103,7 +103,7 @@ func (f *filter) count(d *cluster.Domain, segment, limit int) int {
 		return f.inLeaf(leaf, func(*cluster.Node) bool {
 			partial++
 			if partial == segment {
-				total = total + segment
+				total += segment
 				partial = 0
 			}
 			return total < limit

@@ -333,8 +333,8 @@ func fewestParts(parts []part, want int) []part {
 	for _, g := range groups {
 		for range g {
 			if limit < want {
-				n = n + 1
-				limit = limit + len(g[0].nodes)
+				n++
+				limit += len(g[0].nodes)
 			}
 		}
 	}
@@ -370,8 +370,8 @@ func smallestSum(groups [][]part, n, want, limit int) []part {
 		for k := min(len(g), n, want/size); k >= 0; k-- {
 			if table[i+1][n-k].Bit(want-k*size) == 1 {
 				chosen = append(chosen, g[:k]...)
-				n = n - k
-				want = want - k*size
+				n -= k
+				want -= k * size
 				break
 			}
 		}

@@ -216,8 +216,8 @@ func (f Feasibility) describeSets(within cluster.Subsets) string {
 		total := 0
 		for _, n := range f.Cluster.Nodes() {
 			if len(n.GPUs) > 0 {
-				members = members + btoi(s.Has(n))
-				total = total + 1
+				members += btoi(s.Has(n))
+				total++
 			}
 		}
 		parts = append(parts, fmt.Sprintf("%s (%d of %s)", s, members, formatNodes(total)))

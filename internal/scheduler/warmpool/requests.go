@@ -76,7 +76,7 @@ func (rs *Requests) Add(pool cluster.Pool, nodes Nodes, started, queued int, now
 	}
 	r.Started = r.started(now) + float64(started)
 	r.At = now
-	r.Queued = r.Queued + queued
+	r.Queued += queued
 	// A pending gang with more restrictions must not narrow the nodes, because it may stay pending for a long time.
 	if started > 0 || len(nodes.Within) <= len(r.Nodes.Within) {
 		r.Nodes = nodes

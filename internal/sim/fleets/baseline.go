@@ -20,7 +20,7 @@ func nodeCounts(pools []capacity.Pool, gpus int) map[string]int {
 	counts := make(map[string]int)
 	for _, p := range pools {
 		counts[p.Name] = p.Min
-		gpus = gpus - p.Min*p.GPUs
+		gpus -= p.Min * p.GPUs
 	}
 	byPrice := slices.SortedStableFunc(slices.Values(pools), func(a, b capacity.Pool) int {
 		return cmp.Compare(a.Price/float64(a.GPUs), b.Price/float64(b.GPUs))
@@ -30,7 +30,7 @@ func nodeCounts(pools []capacity.Pool, gpus int) map[string]int {
 			if p.Spot == spot && gpus > 0 {
 				extraNodes := min(p.Max-p.Min, (gpus+p.GPUs-1)/p.GPUs)
 				counts[p.Name] = p.Min + extraNodes
-				gpus = gpus - extraNodes*p.GPUs
+				gpus -= extraNodes * p.GPUs
 			}
 		}
 	}

@@ -68,7 +68,7 @@ func (c *Comparison) smallestFixed(ctx context.Context, planned *Result) (*Resul
 	maxGPUs := 0
 	for _, p := range pools {
 		step = min(step, p.GPUs)
-		maxGPUs = maxGPUs + p.Max*p.GPUs
+		maxGPUs += p.Max * p.GPUs
 	}
 	return bisect(0, (maxGPUs+step-1)/step, func(i int) (*Result, error) {
 		counts := nodeCounts(pools, i*step)

@@ -57,10 +57,10 @@ func (m *meter) fillResult(r *Result, s *sim.Summary) {
 	for i, p := range m.pools {
 		use, bootHours := integrate(p, m.changes[i], r.Step, r.End)
 		r.Pools = append(r.Pools, use)
-		r.Cost = r.Cost + use.Cost
+		r.Cost += use.Cost
 		gpuSeconds := float64(p.GPUs) * time.Hour.Seconds()
-		paid = paid + use.NodeHours*gpuSeconds
-		booting = booting + bootHours*gpuSeconds
+		paid += use.NodeHours * gpuSeconds
+		booting += bootHours * gpuSeconds
 	}
 	if g := s.GPUSeconds; paid > 0 {
 		r.Goodput = g.Goodput() / paid

@@ -84,8 +84,8 @@ func (net *Network) transfer(now time.Duration) (moved int64) {
 func (net *Network) receive(now time.Duration, f flow, bytes int64) {
 	r := f.replica
 	v := net.versions[f.replica.Digest]
-	r.Bytes = r.Bytes + bytes
-	r.Received = r.Received + bytes
+	r.Bytes += bytes
+	r.Received += bytes
 	if f.from == nil {
 		v.OriginBytes += bytes
 	}
@@ -93,7 +93,7 @@ func (net *Network) receive(now time.Duration, f flow, bytes int64) {
 		r.State = weights.Ready
 		r.lastUsed = now
 		f.to.reportAt = 0
-		v.Downloads = v.Downloads + 1
+		v.Downloads++
 		v.Completed = now
 	}
 }

@@ -91,7 +91,7 @@ func (h *header) findShift(cells []string, from, to int) (shift int, ok bool) {
 	for candidate := range len(cells) - len(h.titles) + 1 {
 		if h.isPlausibleShift(cells, from, to, candidate) {
 			shift = candidate
-			matches = matches + 1
+			matches++
 		}
 	}
 	return shift, matches == 1

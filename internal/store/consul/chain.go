@@ -215,7 +215,7 @@ func (c *Chain) Advance(response *api.TxnResponse) error {
 	head := c.prefix + headKey
 	for _, result := range response.Results {
 		if result.KV != nil && result.KV.Key == head {
-			c.sequence = c.sequence + 1
+			c.sequence++
 			c.headIndex = result.KV.ModifyIndex
 			return nil
 		}

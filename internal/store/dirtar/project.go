@@ -126,8 +126,8 @@ func (p *Project) extractEntry(content io.Reader, header *tar.Header) error {
 	case p.files == gang.MaxProjectFiles || header.Size > gang.MaxProjectBytes-p.bytes:
 		return fmt.Errorf("the limit is %d files and %d MiB: put data on a host volume, and packages in an image", gang.MaxProjectFiles, gang.MaxProjectBytes>>20)
 	}
-	p.files = p.files + 1
-	p.bytes = p.bytes + max(header.Size, 0)
+	p.files++
+	p.bytes += max(header.Size, 0)
 	return p.create(content, header, name)
 }
 

@@ -122,7 +122,7 @@ func (m memberLog) read(ctx context.Context, store *blob.Store, position, budget
 		}
 		b.lines = append(b.lines, lines...)
 		position = lines[len(lines)-1].next
-		budget = budget - length
+		budget -= length
 	}
 	b.more = b.more || m.truncated && position != finishedPosition
 	return b, nil

@@ -91,7 +91,7 @@ func readFrames(log string) (c clip, times []time.Duration, err error) {
 		case at > maxLength.Seconds():
 			return clip{}, nil, unreadable("the duration exceeds %v", maxLength)
 		}
-		c.frames = c.frames + 1
+		c.frames++
 		last = at
 		times = append(times, seconds(at))
 	}

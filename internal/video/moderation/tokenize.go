@@ -56,7 +56,7 @@ func tokenize(text string) []symbol {
 	for s.end < len(text) {
 		_, size := utf8.DecodeRuneInString(text[s.end:])
 		s.start = s.end
-		s.end = s.end + size
+		s.end += size
 		for _, r := range norm.NFKD.String(text[s.start:s.end]) {
 			s.scan(r)
 		}
@@ -90,7 +90,7 @@ func (s *scanner) scan(r rune) {
 	case s.gap == noGap && s.compose(r):
 	case unicode.IsMark(r) && (isWestern(s.last().rune) || unicode.In(r, unicode.Inherited, unicode.Arabic, unicode.Hebrew, unicode.Cyrillic)):
 		if last := s.last(); s.gap == noGap && isWestern(last.rune) && len(last.accents) < maxAccentBytes {
-			last.accents = last.accents + string(r)
+			last.accents += string(r)
 			last.end = s.end
 		}
 	case unicode.In(r, unicode.L, unicode.Nd, unicode.M): // the remaining marks are vowels, as in Thai and Hindi

@@ -33,7 +33,7 @@ func (h *harness) listPrompts(ctx context.Context, opts video.ListOptions, visit
 			h.t.Fatalf("after %q: %d videos, %v", prompts, len(page.Videos), err)
 		}
 		for _, v := range page.Videos {
-			prompts = prompts + v.Request.Prompt
+			prompts += v.Request.Prompt
 			opts.After = v.ID
 			visit(v.ID)
 		}

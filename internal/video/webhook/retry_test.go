@@ -49,7 +49,7 @@ func TestNext_RetriesForAboutADay(t *testing.T) {
 				break
 			}
 			last = at
-			attempts = attempts + 1
+			attempts++
 		}
 		if age := last.Sub(noon); attempts != len(retryDelays)+1 || age < 20*time.Hour || age > maxAge {
 			t.Errorf("there are %d attempts in %v, want every retry used, within 20 hours to maxAge", attempts, age)

@@ -12,10 +12,10 @@ func meanColor(frame []float32, x0, y0, x1, y1 float64) (r, g, b float64) {
 	for y := int(y0 * Height); y < int(y1*Height); y++ {
 		for x := int(x0 * Width); x < int(x1*Width); x++ {
 			p := frame[Channels*(y*Width+x):]
-			r = r + float64(p[0])
-			g = g + float64(p[1])
-			b = b + float64(p[2])
-			n = n + 1
+			r += float64(p[0])
+			g += float64(p[1])
+			b += float64(p[2])
+			n++
 		}
 	}
 	return r / n, g / n, b / n
@@ -25,9 +25,9 @@ func meanColor(frame []float32, x0, y0, x1, y1 float64) (r, g, b float64) {
 func redCentroid(frame []float32, rows int) (x, y float64, n int) {
 	for i := range rows * Width {
 		if p := frame[Channels*i:]; p[0] > 0.25 && p[0] > 3*p[2] {
-			x = x + float64(i%Width)
-			y = y + float64(i/Width)
-			n = n + 1
+			x += float64(i % Width)
+			y += float64(i / Width)
+			n++
 		}
 	}
 	return x / float64(n), y / float64(n), n

@@ -86,9 +86,9 @@ func TestGaussianMoments(t *testing.T) {
 	var mean, square, fourth float64
 	for _, v := range x {
 		f := float64(v)
-		mean = mean + f
-		square = square + f*f
-		fourth = fourth + f*f*f*f
+		mean += f
+		square += f * f
+		fourth += f * f * f * f
 	}
 	n := float64(len(x))
 	mean /= n

@@ -88,8 +88,8 @@ func (g *group) grow(size int) error {
 	}
 	return g.update(func(s *state) {
 		added := max(0, size-s.Size)
-		s.Size = s.Size + added
-		s.Ordered = s.Ordered + added
+		s.Size += added
+		s.Ordered += added
 	})
 }
 

@@ -163,8 +163,8 @@ func measure(ctx context.Context, stateDir string) (consumers []*consumer, faile
 	}
 	for _, dir := range spool.FailedDirs(stateDir) {
 		used := allocdir.Measure(ctx, dir, nil)
-		failedUploads.Bytes = failedUploads.Bytes + used.Bytes
-		failedUploads.Inodes = failedUploads.Inodes + used.Inodes
+		failedUploads.Bytes += used.Bytes
+		failedUploads.Inodes += used.Inodes
 	}
 	spoolTotal := allocdir.Measure(ctx, spool.Dir(stateDir), nil)
 	spooled.used = allocdir.Space{Bytes: max(0, spoolTotal.Bytes-failedUploads.Bytes), Inodes: max(0, spoolTotal.Inodes-failedUploads.Inodes)}
@@ -206,7 +206,7 @@ func (l level) findOffender(consumers []*consumer) (u *consumer, offends bool) {
 	var usedByExceeders, freeBefore int64
 	for _, u := range consumers {
 		if u.lane != "" && l.excess(u) > 0 {
-			usedByExceeders = usedByExceeders + l.amountIn(u.used)
+			usedByExceeders += l.amountIn(u.used)
 			freeBefore = max(freeBefore, l.amountIn(u.disk.FreeAtStart))
 		}
 	}

@@ -60,7 +60,7 @@ func withLayout(l gang.CheckpointLayout) gang.CheckpointOptions {
 func (g *testGang) start(members, ranks int) error {
 	trees, err := g.newest.Trees(g.Context(), g.store)
 	must(g, err)
-	g.attempt = g.attempt + 1
+	g.attempt++
 	g.world = members * ranks
 	g.dirs = make(map[int]*Dir)
 	for i := range members {

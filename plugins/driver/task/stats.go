@@ -64,9 +64,9 @@ func usageBetween(last, next sample, mhz float64) plugin.TaskUsage {
 			u = max(0, (now.User-before.User).Seconds()/elapsed*100)
 			s = max(0, (now.System-before.System).Seconds()/elapsed*100)
 		}
-		user = user + u
-		system = system + s
-		rss = rss + now.RSSBytes
+		user += u
+		system += s
+		rss += now.RSSBytes
 		usage.Processes[pid] = usageOf(u, s, now.RSSBytes, mhz)
 	}
 	usage.Total = usageOf(user, system, rss, mhz)

@@ -162,12 +162,12 @@ func (c *Cache) Copies() []weights.Copy {
 			entry.State = weights.Ready
 		}
 		for _, f := range v.files {
-			entry.Bytes = entry.Bytes + f.verifiedBytes
-			entry.Total = entry.Total + f.Bytes
+			entry.Bytes += f.verifiedBytes
+			entry.Total += f.Bytes
 		}
 		for _, l := range v.unpacking {
-			entry.UnpackBytes = entry.UnpackBytes + l.consumedBytes.Load()
-			entry.UnpackTotal = entry.UnpackTotal + l.file.Bytes
+			entry.UnpackBytes += l.consumedBytes.Load()
+			entry.UnpackTotal += l.file.Bytes
 		}
 		out = append(out, entry)
 	}

@@ -39,7 +39,7 @@ func (s *Stager) locate(now time.Time, node string, pins gang.Pins) (l locality,
 			l = unavailable
 		default:
 			l = max(l, remote)
-			bytes = bytes + s.missingBytes(now, node, pin)
+			bytes += s.missingBytes(now, node, pin)
 		}
 	}
 	if capacity, known := s.tree.Capacity(node); l == remote && (!known || capacity < pins.Bytes()) {

@@ -264,7 +264,7 @@ func (s *Stager) countGangs(now time.Time) (pending []gang.ID, preempting []stri
 		}
 		for _, pin := range g.pins {
 			v := s.versions[pin.Digest]
-			v.gpus = v.gpus + g.gpus
+			v.gpus += g.gpus
 			v.lastUsed = now
 			if state == gang.Launching {
 				v.launching = append(v.launching, id)

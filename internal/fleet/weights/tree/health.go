@@ -219,7 +219,7 @@ func (p *Planner) replaceSlowSource(now time.Time, r *replica) {
 		r.version.slowReaders++
 		r.originFailedAt = now
 	}
-	r.slowSourceChanges = r.slowSourceChanges + 1
+	r.slowSourceChanges++
 	r.slowSource = r.source
 	p.releaseChildren(r)
 	p.setSource(r, "")

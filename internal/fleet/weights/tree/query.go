@@ -88,9 +88,9 @@ func (p *Planner) Summarize(digest string) Summary {
 			s.Ready++
 		case r.unpacking():
 			s.Unpacking++
-			s.Bytes = s.Bytes + r.bytes
-			s.UnpackBytes = s.UnpackBytes + r.unpackBytes
-			s.UnpackTotal = s.UnpackTotal + r.unpackTotal
+			s.Bytes += r.bytes
+			s.UnpackBytes += r.unpackBytes
+			s.UnpackTotal += r.unpackTotal
 		case r.state == weights.Downloading:
 			s.Bytes += r.bytes
 			if r.rate >= weights.BytesPerMbit {

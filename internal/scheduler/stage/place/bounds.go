@@ -40,8 +40,8 @@ func FreeGPUs(e *state.Engine, rules *EvictionRules, size *placement.Size) (own,
 	others = e.Cluster.GPUs(cluster.Free)
 	for lanes := idleLanes(e); len(lanes) > 0; lanes = lanes[1:] {
 		if l := &lanes[0]; l.value.pool == rules.shape.Pool(size) {
-			own = own + size.PerNode
-			others = others - size.PerNode
+			own += size.PerNode
+			others -= size.PerNode
 		} else if rules.requiredAccess(l, true, size.PerNode) > rules.access {
 			others -= l.value.pool.Width
 		}

@@ -158,7 +158,7 @@ func (c *EvictionRules) ramCost(l *lane, t takeover) (waste float64) {
 	least := l.value.copyCost
 	for _, key := range l.RAM.Parked {
 		cost := ValueOf(c.engine, cluster.Pool{Model: key, Width: l.value.pool.Width}).copyCost
-		waste = waste + cost
+		waste += cost
 		least = min(least, cost)
 	}
 	if t.switches {
@@ -264,7 +264,7 @@ func (c *EvictionRules) leastEvictionCost(size *placement.Size) float64 {
 	for lanes := idleLanes(c.engine); len(lanes) > 0; lanes = lanes[1:] {
 		if l := &lanes[0]; l.value.pool != c.shape.Pool(size) {
 			if cost := c.costPerGPU(l, true, size.PerNode, c.takeover(l, size.PerNode)); cost > 0 {
-				missing = missing + l.value.pool.Width
+				missing += l.value.pool.Width
 				cheapest = min(cheapest, cost)
 			}
 		}

@@ -125,13 +125,13 @@ func (s *victimSearch) addAccountVictims(victims []*protect.Victim, a *fairshare
 	for i := 0; i < len(own) && gpus > 0; i++ {
 		if v := s.victim(own[i].Run.(*state.Run)); v.Ground != protect.ByMove && v.Ground != protect.ByEnd && overdrawnVictim(append(victims, &v)) == nil {
 			victims = append(victims, &v)
-			gpus = gpus - v.GPUsLost()
+			gpus -= v.GPUsLost()
 		}
 	}
 	for i := len(victims) - 1; i >= placed; i-- {
 		if given := victims[i].GPUsLost(); gpus+given <= 0 { // A wider victim has made this one unnecessary.
 			victims = slices.Delete(victims, i, i+1)
-			gpus = gpus + given
+			gpus += given
 		}
 	}
 	return victims, gpus

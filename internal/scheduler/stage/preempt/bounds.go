@@ -75,7 +75,7 @@ func hasVictims(e *state.Engine, rules *place.EvictionRules, size *placement.Siz
 	fragments := size.Require >= 0
 	for _, p := range preemptibleGPUs(e, rules.Tier) {
 		if entitlement.Of(e).Surplus(p.Tier, size.GPUs()) > 0 && rules.MayPreemptIn(p.Pool, size) {
-			gpus = gpus + p.gpus
+			gpus += p.gpus
 			fragments = fragments || p.Pool.Width < size.PerNode
 		}
 	}

@@ -278,8 +278,8 @@ func (s *victimSearch) mayFree(candidates []preemption.Candidate) bool {
 	members := 0
 	for _, c := range candidates {
 		r := c.Run.(*state.Run)
-		gpus = gpus + r.UnreservedGPUs(s.Engine.Calendar)
-		members = members + r.HeldSeats
+		gpus += r.UnreservedGPUs(s.Engine.Calendar)
+		members += r.HeldSeats
 		if gpus >= size.GPUs() {
 			return true
 		}
