@@ -144,7 +144,13 @@ func TestLimits_SharedCores(t *testing.T) {
 
 func TestLimits_ProcessLimitErrorNamesTheSetting(t *testing.T) {
 	l := newLab(t, "max_processes_per_gpu = 10")
-	l.startGang(l.wrappedScriptTask("forks", `for i in $(seq 30); do sleep 600 & done; wait`), "")
+	// The ranks fork only once both have started. Otherwise the first could use up the limit before the second starts.
+	started := filepath.Join(t.TempDir(), "started")
+	script := `until [ -e ` + started + ` ]; do sleep 0.05; done; for i in $(seq 30); do sleep 600 & done; wait`
+	l.startGang(l.wrappedScriptTask("forks", script), "")
+	if err := os.WriteFile(started, nil, 0o644); err != nil {
+		t.Fatal(err)
+	}
 	const want = "limit of 20 processes and threads, set by the driver plugin's max_processes_per_gpu"
 	if ended := l.awaitReport("the Ended report", isEnded).GetEnded(); !strings.Contains(ended.Message, want) {
 		t.Errorf("unexpected Ended report: %v", ended)
