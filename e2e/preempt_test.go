@@ -21,7 +21,7 @@ const worthPreempting = `estimate = "1h"`
 
 var preemptionScenarios = []scenario{
 	{"an interactive gang starts on a cluster full of background work", (*testCluster).testPreemptsBackgroundWork},
-	{"a plain program yields before its upload, and resumes from local files", (*testCluster).testResumesFromLocalSave},
+	{"an ordinary program yields before its upload, and resumes from local files", (*testCluster).testResumesFromLocalSave},
 	{"an elastic gang shrinks for a higher tier, and both run", (*testCluster).testShrinks},
 	{"gangs are moved and reclaimed, and resume", (*testCluster).testMovesAndReclaims},
 	{"a gang that would run into maintenance waits", (*testCluster).testMaintenance},

@@ -60,7 +60,7 @@ func (c *testCluster) awaitSurvivorGang() gang.ID {
 	return gang.ID(gangs[0])
 }
 
-// pacedTrainer is a plain program that saves on SIGUSR1. If paced is set, each step takes a second until SIGUSR2.
+// pacedTrainer is an ordinary program that saves on SIGUSR1. If paced is set, each step takes a second until SIGUSR2.
 const pacedTrainer = `
 trap 'echo $step $sum >$GANGD_CHECKPOINT_DIR/state' USR1
 trap 'paced=' USR2

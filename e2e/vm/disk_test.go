@@ -15,7 +15,7 @@ while :; do sleep 1; done`, "tenant = \"hog\"\ninfra_retries = 0\ncheckpoint { e
 	victim := m.submitScript("victim", "jobspec", `
 until [[ -e /run/write ]]; do sleep 0.2; done
 head -c 200M /dev/zero >"$TMPDIR/data"`, "tenant = \"victim\"\ninfra_retries = 0")
-	bystander := m.startCounter("bystander", "jobspec", `tenant = "bystander"`)
+	bystander := m.startCountingGang("bystander", "jobspec", `tenant = "bystander"`)
 	m.awaitState(victim, client.Running)
 	m.awaitGang(hog, "has a checkpoint", func(g client.Gang) bool { return g.LatestCheckpoint() != nil })
 
@@ -46,6 +46,6 @@ head -c 200M /dev/zero >"$TMPDIR/data"`, "tenant = \"victim\"\ninfra_retries = 0
 	if g := m.awaitState(victim, client.Succeeded); g.Attempts[0].Failure != "disk_full" { // the victim has no retries, so its success shows that the failure spent none
 		m.Errorf("the victim has the attempts %+v, want the first to fail with disk_full", g.Attempts)
 	}
-	m.requireUndisturbed(m.finishCounter(bystander))
+	m.requireUndisturbed(m.finishCountingGang(bystander))
 	m.awaitLog(m.run("gangd rerun -detach -resume "+hog+" 2>/dev/null"), "resumed with its state")
 }

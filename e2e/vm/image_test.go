@@ -33,7 +33,7 @@ tar chf 1.tar old $programs $(ldd $programs | grep -o '/[^ ]*\.so[^ ]*' | sort -
 systemd-run --unit registry --collect --same-dir python3 /root/registry.py 1.tar 2.tar
 sed -i 's/image_registries = \[\]/image_registries = ["127.0.0.1:5055"]/' /etc/gangd.d/policy.hcl; systemctl reload gangd`)
 	defer m.run("systemctl stop registry; rm -rf /mnt/shared/image /tmp/result")
-	m.awaitSuccess("curl -fsS http://127.0.0.1:5055/v2/")
+	m.retryUntilSuccess("curl -fsS http://127.0.0.1:5055/v2/")
 	m.write("/root/image.nomad.hcl", imageJob)
 	words := strings.Fields(m.run("gangd submit -detach image.nomad.hcl"))
 	id := words[len(words)-1] // the ID follows any notes

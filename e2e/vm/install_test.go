@@ -120,7 +120,7 @@ findmnt --list --noheadings --output TARGET | sed -n '\,^/srv/alloc/,p' | tac | 
 find /opt /srv/alloc /mnt/shared -mindepth 1 -delete
 rm -rf /etc/gangd.d /etc/nomad.d/gangd* /run/gangd ` + secretsDir + `
 systemctl start consul nomad`)
-	m.awaitSuccess("curl -fsS $NOMAD_ADDR/v1/operator/scheduler/configuration")
+	m.retryUntilSuccess("curl -fsS $NOMAD_ADDR/v1/operator/scheduler/configuration")
 	m.uploadPackage(deb)
 	out := m.run(installScript(m.T, until))
 	m.connect()

@@ -33,7 +33,7 @@ func testLimits(m machine) {
 		const spin = `until [[ -e /run/spin ]]; do sleep 0.5; done; while [[ -e /run/spin ]]; do :; done`
 		light := m.submitScript("light", "jobspec", spin, "cpu = 500")
 		heavy := m.submitScript("heavy", "jobspec", spin, "cpu = 2500")
-		m.awaitSuccess(fmt.Sprintf("[[ %s && %s ]]", rankPID(light), rankPID(heavy)))
+		m.retryUntilSuccess(fmt.Sprintf("[[ %s && %s ]]", rankPID(light), rankPID(heavy)))
 		var lightTicks, heavyTicks float64
 		_, err := fmt.Sscan(m.run(fmt.Sprintf(`light=%s heavy=%s
 ticks() { cut -d' ' -f14,15 "/proc/$1/stat" | tr ' ' +; }
@@ -51,7 +51,7 @@ rm /run/spin`, rankPID(light), rankPID(heavy))), &lightTicks, &heavyTicks)
 	})
 
 	m.subtest("cores and processes", func(m machine) {
-		id := m.startCounter("cores", "jobspec", "cores = 1")
+		id := m.startCountingGang("cores", "jobspec", "cores = 1")
 		// The VM has one CPU, so only the setting shows a difference. It is empty by default.
 		if cpus := m.cgroupFile(id, "cpuset.cpus"); cpus != "0" {
 			m.Errorf("cpuset.cpus is %q, want the reserved core 0", cpus)
@@ -59,7 +59,7 @@ rm /run/spin`, rankPID(light), rankPID(heavy))), &lightTicks, &heavyTicks)
 		if limit := m.cgroupFile(id, "pids.max"); limit != "16384" {
 			m.Errorf("pids.max is %q, want the default for one GPU", limit)
 		}
-		m.finishCounter(id)
+		m.finishCountingGang(id)
 	})
 
 	m.subtest("process limit", func(m machine) {

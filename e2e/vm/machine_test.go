@@ -206,8 +206,8 @@ func (m machine) await(what string, check func() error) {
 	}
 }
 
-// awaitSuccess repeats a script until it succeeds, and returns its output.
-func (m machine) awaitSuccess(script string) (out string) {
+// retryUntilSuccess repeats a script until it succeeds, and returns its output.
+func (m machine) retryUntilSuccess(script string) (out string) {
 	m.Helper()
 	m.await("a command succeeds", func() (err error) {
 		out, err = m.try(script)

@@ -15,8 +15,8 @@ func testNFSOutage(m machine) {
 		// commandLimit is the time limit of a command. It allows for the start of the CLI on an emulated CPU.
 		commandLimit = 15 * time.Second
 	)
-	cancelled := m.startCounter("cancelled", "jobspec", saving)
-	survivor := m.startCounter("survivor", "jobspec", saving)
+	cancelled := m.startCountingGang("cancelled", "jobspec", saving)
+	survivor := m.startCountingGang("survivor", "jobspec", saving)
 	for _, id := range []string{cancelled, survivor} {
 		m.awaitGang(id, "has a checkpoint", func(g client.Gang) bool { return g.LatestCheckpoint() != nil })
 	}
@@ -27,7 +27,7 @@ func testNFSOutage(m machine) {
 		m.requireWithin(commandLimit, "doctor", func() { m.requireText("doctor", m.run("! gangd doctor"), "blob", "/mnt/shared/gangd") })
 		m.requireWithin(commandLimit, "logs", func() { m.requireText("logs", m.run("! gangd logs "+survivor), "blob store") })
 		m.requireWithin(commandLimit, "status", func() { m.requireText("status", m.run("gangd status; gangd status "+survivor), survivor, "running") })
-		m.requireWithin(commandLimit, "the metric", func() { m.awaitSuccess(storeUp + "0'") })
+		m.requireWithin(commandLimit, "the metric", func() { m.retryUntilSuccess(storeUp + "0'") })
 	}
 	checkCommands()
 
@@ -51,10 +51,10 @@ func testNFSOutage(m machine) {
 	checkCommands()
 
 	m.run("systemctl start nfs-server")
-	m.awaitSuccess(storeUp + "1'")
+	m.retryUntilSuccess(storeUp + "1'")
 	before := m.awaitState(survivor, client.Running).LatestCheckpoint().Step
 	m.awaitGang(survivor, "saves again", func(g client.Gang) bool { return g.LatestCheckpoint().Step > before })
-	m.requireUndisturbed(m.finishCounter(survivor))
+	m.requireUndisturbed(m.finishCountingGang(survivor))
 	m.awaitLog(cancelled, "attempt 1 saved")
 	if q, err := call(m.api.Quarantine); err != nil || len(q.GPUs) > 0 {
 		m.Errorf("Quarantine = %+v, %v; want no GPU", q, err)
@@ -65,22 +65,22 @@ func testNFSOutage(m machine) {
 func testWritersWithoutAgent(m machine) {
 	const attributes = "checkpoint { every = \"1h\" }\nlost_after = \"15s\"\ninfra_retries = 0"
 	m.registerOnNFS()
-	paused := m.startCounter("paused", "on-nfs", attributes)
+	paused := m.startCountingGang("paused", "on-nfs", attributes)
 	locking := m.submitScript("locking", "on-nfs", `exec 9>$GANGD_CHECKPOINT_DIR/job.lock
 flock 9
 echo "attempt $GANGD_ATTEMPT has the lock"
 exec sleep 4321`, attributes)
 	m.awaitLog(locking, "attempt 1 has the lock")
-	m.awaitSuccess("pgrep -xf 'sleep 4321'")
+	m.retryUntilSuccess("pgrep -xf 'sleep 4321'")
 
 	m.run("systemctl stop gangd")
 	m.Cleanup(func() { m.run("systemctl start gangd") })
-	m.awaitSuccess("! pgrep -xf 'sleep 4321'")
-	m.awaitSuccess("grep -rqx --include cgroup.freeze 1 /sys/fs/cgroup")
+	m.retryUntilSuccess("! pgrep -xf 'sleep 4321'")
+	m.retryUntilSuccess("grep -rqx --include cgroup.freeze 1 /sys/fs/cgroup")
 	m.run("systemctl start gangd")
 
 	m.awaitLog(locking, "attempt 2 has the lock")
-	m.requireUndisturbed(m.finishCounter(paused))
+	m.requireUndisturbed(m.finishCountingGang(paused))
 }
 
 const printServerCopy = `echo "the server has $(cat /srv/export/late)"`
@@ -122,12 +122,12 @@ command = "bash"
 args = ["-c", "sleep 4322"]
 tenant = "second"`)
 	m.awaitState(foreign, client.Running)
-	m.awaitSuccess("{ gangd doctor || true; } | grep 'mount /mnt/shared: it does not respond'")
+	m.retryUntilSuccess("{ gangd doctor || true; } | grep 'mount /mnt/shared: it does not respond'")
 	m.run("gangd cancel " + foreign)
 	m.awaitState(foreign, client.Cancelled)
 
 	m.run("systemctl start nfs-server")
-	m.awaitSuccess("sync; grep old /srv/export/late")
+	m.retryUntilSuccess("sync; grep old /srv/export/late")
 }
 
 // cutOff disconnects the node from the leader and the file server, with a write in its page cache. It returns a
@@ -166,7 +166,7 @@ func testLostWriterWait(m machine) {
 	held := func(g client.Gang) bool { return g.Attempt == 1 && strings.Contains(g.Reason, "lost_writer_wait") }
 	m.awaitGang(id, "is held", held)
 	reconnect()
-	m.awaitSuccess("! pgrep -f '^python3 -uc'")
+	m.retryUntilSuccess("! pgrep -f '^python3 -uc'")
 	time.Sleep(25 * time.Second) // long enough for the node to send its list of lanes again
 	m.awaitGang(id, "is still held", held)
 	m.requireText("the file on the server", m.run("cat /srv/export/late"), "...")

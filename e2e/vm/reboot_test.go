@@ -34,7 +34,7 @@ func (m machine) restartNomad() {
 		return nil
 	})
 	m.run("systemctl restart nomad")
-	m.awaitSuccess(`nomad node status -self -json | grep '"Status": "ready"' && pgrep -x gangd-driver`)
+	m.retryUntilSuccess(`nomad node status -self -json | grep '"Status": "ready"' && pgrep -x gangd-driver`)
 	m.awaitHealthy()
 }
 
@@ -58,7 +58,7 @@ func (m machine) reboot(limit time.Duration) {
 		m.Errorf("the shutdown should take at most %v", limit)
 	}
 	m.onHost("sh", "-c", `"$0" -O exit || true`, m.path("ssh")) // the shared connection is dead
-	m.awaitSuccess(fmt.Sprintf("[[ $(%s) != %s ]]", bootID, previous))
+	m.retryUntilSuccess(fmt.Sprintf("[[ $(%s) != %s ]]", bootID, previous))
 	m.Log(m.run("journalctl --boot -1 --unit gangd-shutdown --output short-monotonic"))
 	for _, trouble := range []string{"Failed unmounting", "Waiting for process", "failed to drain"} {
 		if log := console + m.run("journalctl --boot -1 --unit gangd-shutdown --unit '*.mount'"); strings.Contains(log, trouble) {
@@ -77,8 +77,8 @@ func testReboot(m machine) {
 	// No periodic save is due during the test, and any charged failure ends a gang.
 	const saving = "checkpoint { every = \"1h\" }\ninfra_retries = 0"
 	m.registerOnNFS()
-	savers := []string{m.startCounter("in-store", "jobspec", saving), m.startCounter("on-nfs", "on-nfs", saving)}
-	all := append([]string{m.startCounter("unsaved", "jobspec", "infra_retries = 0")}, savers...)
+	savers := []string{m.startCountingGang("in-store", "jobspec", saving), m.startCountingGang("on-nfs", "on-nfs", saving)}
+	all := append([]string{m.startCountingGang("unsaved", "jobspec", "infra_retries = 0")}, savers...)
 
 	keepers := m.run("pgrep -x gangd-keeper")
 	if len(strings.Fields(keepers)) != len(all) {
@@ -109,18 +109,18 @@ func testReboot(m machine) {
 		}
 	}
 	for _, id := range all {
-		m.finishCounter(id)
+		m.finishCountingGang(id)
 	}
 }
 
 // testRebootWithoutAgent reboots while no agent can request a save, so the lane is stopped at the configured limit.
 func testRebootWithoutAgent(m machine) {
 	m.registerOnNFS()
-	id := m.startCounter("alone", "on-nfs", "checkpoint {}")
+	id := m.startCountingGang("alone", "on-nfs", "checkpoint {}")
 	m.write("/run/systemd/system/gangd-shutdown.service.d/limit.conf", "[Service]\nEnvironment=GANGD_SHUTDOWN_TIMEOUT=10s")
 	m.run("systemctl daemon-reload; systemctl stop gangd")
 	m.reboot(time.Minute)
 	m.requireText("the journal", m.run("journalctl --boot -1 --unit gangd-shutdown"), id, "has not left in time")
 	m.awaitLog(id, "attempt 2 starts")
-	m.Logf("attempts: %+v", m.finishCounter(id).Attempts)
+	m.Logf("attempts: %+v", m.finishCountingGang(id).Attempts)
 }

@@ -30,7 +30,7 @@ func testReadmeJob(m machine) {
 	words := strings.Fields(m.run("gangd submit -detach hello.nomad.hcl"))
 	id := words[len(words)-1] // the ID follows any notes
 	m.requireUndisturbed(m.awaitState(id, client.Succeeded))
-	m.awaitSuccess("gangd logs " + id + " | grep 'member 0 on vm'")
+	m.retryUntilSuccess("gangd logs " + id + " | grep 'member 0 on vm'")
 }
 
 // linkScript replaces the directories that a starting Nomad client makes world-writable. The sticky bit of alloc
@@ -63,5 +63,5 @@ func testSymbolicLinks(m machine) {
 
 	m.run("touch /run/finish-links")
 	m.awaitGang(id, "has ended", func(g client.Gang) bool { return g.State.Terminal() })
-	m.awaitSuccess("rm -rf partial; gangd download -partial " + id + " partial; grep -r kept partial")
+	m.retryUntilSuccess("rm -rf partial; gangd download -partial " + id + " partial; grep -r kept partial")
 }

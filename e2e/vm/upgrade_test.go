@@ -22,7 +22,7 @@ func (m machine) upgradePackage() {
 	old := m.awaitNode("is ready", func(n client.NodeStatus) bool { return n.State == "ready" }).Plugin
 	m.uploadPackage(*currentDeb)
 	m.run("sudo apt-get install -y ./gangd_*.deb; systemctl daemon-reload; systemctl restart gangd")
-	m.awaitSuccess("curl -fsS $GANGD_ADDR/readyz")
+	m.retryUntilSuccess("curl -fsS $GANGD_ADDR/readyz")
 	m.restartNomad()
 	m.awaitNode("runs the new plugin", func(n client.NodeStatus) bool { return n.Plugin != old && strings.Contains(*currentDeb, n.Plugin) })
 	m.run("systemctl is-active gangd-shutdown")
@@ -30,7 +30,7 @@ func (m machine) upgradePackage() {
 
 // upgradeBusyHost upgrades, removes and reinstalls the package, and requires that a gang keeps running.
 func upgradeBusyHost(m machine) {
-	id := m.startCounter("upgraded", "jobspec", upgradedGang)
+	id := m.startCountingGang("upgraded", "jobspec", upgradedGang)
 	rank := m.run("echo " + rankPID(id))
 	m.upgradePackage()
 
@@ -43,5 +43,5 @@ func upgradeBusyHost(m machine) {
 	if now := m.run("echo " + rankPID(id)); now != rank || rank == "" {
 		m.Errorf("the rank was process %q, and is now %q", rank, now)
 	}
-	m.requireUndisturbed(m.finishCounter(id))
+	m.requireUndisturbed(m.finishCountingGang(id))
 }

@@ -151,8 +151,8 @@ func (m machine) submitScript(name, template, script, attributes string) string 
 	return m.submit(name, fmt.Sprintf("template = %q\ncommand = \"bash\"\nargs = [\"%s.sh\"]\nfiles = [\"%[2]s.sh\"]\n%s", template, name, attributes))
 }
 
-// startCounter submits a gang that runs testdata/count.sh, and returns its ID once the program has started.
-func (m machine) startCounter(name, template, attributes string) string {
+// startCountingGang submits a gang that runs testdata/count.sh, and returns its ID once the program has started.
+func (m machine) startCountingGang(name, template, attributes string) string {
 	m.Helper()
 	script, err := os.ReadFile("testdata/count.sh")
 	m.must(err)
@@ -161,8 +161,8 @@ func (m machine) startCounter(name, template, attributes string) string {
 	return id
 }
 
-// finishCounter tells a gang from startCounter to finish, and waits for its success.
-func (m machine) finishCounter(id string) client.Gang {
+// finishCountingGang tells a gang from startCountingGang to finish, and waits for its success.
+func (m machine) finishCountingGang(id string) client.Gang {
 	m.Helper()
 	m.run("touch /run/finish-" + id)
 	return m.awaitState(id, client.Succeeded)

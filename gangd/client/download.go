@@ -94,7 +94,7 @@ func (t *transfer) copyRest(ctx context.Context) error {
 
 	idle := time.AfterFunc(maxIdle, func() { cancel(errDownloadIdle) })
 	defer idle.Stop()
-	var body io.Reader = timedReader{resp.Body, idle}
+	var body io.Reader = idleTimeoutReader{resp.Body, idle}
 	if resp.StatusCode != http.StatusPartialContent { // a proxy may ignore the range
 		_, err = io.CopyN(io.Discard, body, t.offset)
 	}

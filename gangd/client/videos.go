@@ -101,7 +101,7 @@ func (c *Client) WatchVideo(ctx context.Context, id string, notify func(Video)) 
 	}
 	err := w.run(ctx)
 	switch {
-	case errors.Is(err, errStreamFinished):
+	case errors.Is(err, errNoMoreEvents):
 		// The stream has no event after the last one that we received, which came from a previous leader. Fetch the
 		// final status instead.
 		last, err = c.Video(ctx, id)

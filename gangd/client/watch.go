@@ -29,9 +29,9 @@ const (
 )
 
 var (
-	errStreamIdle     = errors.New("event stream timed out")
-	errStreamClosed   = errors.New("event stream closed by the agent")
-	errStreamFinished = errors.New("event stream has already finished")
+	errStreamIdle   = errors.New("event stream timed out")
+	errStreamClosed = errors.New("event stream closed by the agent")
+	errNoMoreEvents = errors.New("event stream has already finished")
 )
 
 // Update is a notification from Watch. Exactly one field is set.
@@ -105,7 +105,7 @@ func (w *watcher) run(ctx context.Context) error {
 		}
 		e, ok := errors.AsType[*Error](err)
 		rejected := ok && e.StatusCode < http.StatusInternalServerError && e.RetryAfter == 0
-		if rejected || errors.Is(err, errStreamFinished) || time.Since(lastContact) > maxOutage {
+		if rejected || errors.Is(err, errNoMoreEvents) || time.Since(lastContact) > maxOutage {
 			return none, backoff.Permanent(err)
 		}
 		if !reported && !errors.Is(err, errStreamClosed) {
@@ -128,9 +128,9 @@ func (w *watcher) stream(ctx context.Context, onContact func()) error {
 	if err == nil {
 		defer resp.Body.Close()
 		if resp.StatusCode == http.StatusNoContent {
-			return errStreamFinished
+			return errNoMoreEvents
 		}
-		err = w.read(timedReader{resp.Body, idle}, onContact)
+		err = w.read(idleTimeoutReader{resp.Body, idle}, onContact)
 	}
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
@@ -162,14 +162,14 @@ func (w *watcher) read(r io.Reader, onContact func()) error {
 	}
 }
 
-// timedReader runs a timer only while a Read blocks, so that a slow callback is
+// idleTimeoutReader runs a timer only while a Read blocks, so that a slow callback is
 // not mistaken for a silent agent.
-type timedReader struct {
+type idleTimeoutReader struct {
 	r     io.Reader
 	timer *time.Timer
 }
 
-func (t timedReader) Read(p []byte) (int, error) {
+func (t idleTimeoutReader) Read(p []byte) (int, error) {
 	t.timer.Reset(maxIdle)
 	defer t.timer.Stop()
 	return t.r.Read(p)

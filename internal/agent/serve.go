@@ -192,7 +192,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, client *nomad.Client, lane
 	a.storeMonitor = blob.NewMonitor(a.blobs)
 	a.outagesChanged = make(chan struct{}, 1)
 	a.guards.link.Owns = func(ctx context.Context, node string, lane gang.LaneID, uuids []string) error {
-		return a.loop.Owns(ctx, node, lane, uuids)
+		return a.loop.CheckOwnership(ctx, node, lane, uuids)
 	}
 	a.guards.link.Foreign = func(ctx context.Context, lane gang.LaneID) bool { return a.loop.ForeignLane(ctx, lane) }
 	handles := a.newHandleService(log.Named("handles"))
@@ -273,7 +273,7 @@ func (a *agent) loopConfig(lanes leader.Nomad, log hclog.Logger) leader.LoopConf
 // observe passes a link event to the coordinator's loop.
 func (a *agent) observe(e link.Event) {
 	if _, isolated := e.(link.Isolated); isolated {
-		a.loop.HeartbeatsStopped()
+		a.loop.HandleHeartbeatsStopped()
 		return
 	}
 	if in := linkadapter.Input(e); in != nil {
@@ -373,7 +373,7 @@ func (s apiScheduler) Leader() (string, bool) {
 // Ready implements api.Scheduler.
 func (s apiScheduler) Ready() error {
 	address, self := s.Leader()
-	switch waiting := s.Waiting(); {
+	switch waiting := s.WhyNotLeading(); {
 	case self:
 		return nil
 	case waiting != nil:

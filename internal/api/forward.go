@@ -40,7 +40,7 @@ func (s *Server) serveOnLeader(w http.ResponseWriter, r *http.Request, serve res
 		return
 	}
 	target, err := s.leaderURL(address)
-	switch waiting := s.scheduler.Waiting(); {
+	switch waiting := s.scheduler.WhyNotLeading(); {
 	case address == "" && waiting != nil:
 		s.fail(w, r, fmt.Errorf("%w: %w", gang.ErrNotLeading, waiting))
 	case address == "":

@@ -183,7 +183,7 @@ func (s *fakeScheduler) Watch(_ context.Context, id gang.ID) (<-chan ganginfo.St
 
 func (s *fakeScheduler) Ready() error { return s.fail }
 
-func (s *fakeScheduler) Waiting() error { return nil }
+func (s *fakeScheduler) WhyNotLeading() error { return nil }
 
 func (s *fakeScheduler) Leader() (string, bool) { return s.leader, !s.isFollower }
 

@@ -107,8 +107,8 @@ type Scheduler interface {
 	StartQuarantine(ctx context.Context, uuid, why string) error
 	// Ready returns nil when this agent leads, or follows a known leader.
 	Ready() error
-	// Waiting returns the reason why this agent does not try to become the leader yet, or nil.
-	Waiting() error
+	// WhyNotLeading returns the reason why this agent does not try to become the leader yet, or nil.
+	WhyNotLeading() error
 	// Leader returns the leader's HTTP address, or "" if that is unknown. self reports whether this agent is the leader.
 	Leader() (httpAddr string, self bool)
 }

@@ -232,7 +232,7 @@ func (sched *fakeScheduler) Nodes(_ context.Context, only ...string) ([]client.N
 
 func (sched *fakeScheduler) Ready() error { return nil }
 
-func (*fakeScheduler) Waiting() error { return nil }
+func (*fakeScheduler) WhyNotLeading() error { return nil }
 
 func (sched *fakeScheduler) Leader() (string, bool) { return "", true }
 

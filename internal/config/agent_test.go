@@ -144,7 +144,7 @@ func FuzzLoadAgent(f *testing.F) {
 			t.Errorf("the loaded configuration lacks a required setting: %+v", a)
 		}
 		if a.Videos != nil {
-			checkOffered(t, &a.Videos.Catalog)
+			checkCatalogModels(t, &a.Videos.Catalog)
 		}
 		e := scheduler.New(a.Rules)
 		node := cluster.Spec{ID: "n", Domains: make([]string, len(a.Rules.Levels)), Schedulable: true, GPUs: []cluster.GPU{{UUID: "u", Model: "m", Healthy: true}}}

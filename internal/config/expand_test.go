@@ -24,7 +24,7 @@ func expandGang(name, src string, in VariableInputs) (gang.Spec, error) {
 	return specs[0], nil
 }
 
-func seaGang(attributes string) string {
+func gangWithAttributes(attributes string) string {
 	return "gang \"sea\" {\n  template = \"ddim\"\n  gpus = 1\n" + attributes + "\n}\n"
 }
 
@@ -51,7 +51,7 @@ locals {
   double = [for n in local.sizes : 2 * n]
   sizes  = var.sizes
 }
-` + seaGang(`tier = var.tier
+` + gangWithAttributes(`tier = var.tier
 topology { require = lower("LEAF") }
 command = <<-END
   run ${var.a}
@@ -76,7 +76,7 @@ params = { all = [var.a, var.b, var.c, var.d, var.e, var.text, local.double, cho
 func TestExpandVariables_NeverParsesAValueAsSyntax(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		value := rapid.StringOf(rapid.RuneFrom([]rune("$$%{{}\\\"bfu=<#\n\r\b\f\x1b海"))).Draw(t, "value")
-		spec, err := expandGang("f", "variable \"v\" {}\n"+seaGang("params = { (var.v) = var.v }"), VariableInputs{Assignments: []string{"v=" + value}})
+		spec, err := expandGang("f", "variable \"v\" {}\n"+gangWithAttributes("params = { (var.v) = var.v }"), VariableInputs{Assignments: []string{"v=" + value}})
 		var params map[string]string
 		if err != nil || json.Unmarshal(spec.Params, &params) != nil || len(params) != 1 || params[value] != value {
 			t.Fatalf("got params %s and error %v, want the variable's text as both key and value", spec.Params, err)
@@ -93,12 +93,12 @@ func TestExpandVariables_ReportsErrors(t *testing.T) {
 		{number, "n", "expected NAME=VALUE"},
 		{number, "n=1 m=1", `no variable "m"`},
 		{number + number, "n=1", "f:8: Duplicate variable"},
-		{number + seaGang("params = {\n a = var.n\n}\ninfra_retries = -var.n"), "n=1", "f:14: Invalid infra_retries"},
-		{number + seaGang("params = { a = var.n, a = 2 }"), "n=1", "Duplicate key"},
+		{number + gangWithAttributes("params = {\n a = var.n\n}\ninfra_retries = -var.n"), "n=1", "f:14: Invalid infra_retries"},
+		{number + gangWithAttributes("params = { a = var.n, a = 2 }"), "n=1", "Duplicate key"},
 		{"locals {\n a = local.b\n b = local.a\n}\n", "", "f:2: Cycle in locals"},
-		{seaGang(`args = ["${RANK}"]`), "", `"$${RANK}"`},
-		{seaGang(`tier = var.x`), "", `named "x"`},
-		{seaGang(`params = { a = 1 / 0 }`), "", "f:4: Invalid params"},
+		{gangWithAttributes(`args = ["${RANK}"]`), "", `"$${RANK}"`},
+		{gangWithAttributes(`tier = var.x`), "", `named "x"`},
+		{gangWithAttributes(`params = { a = 1 / 0 }`), "", "f:4: Invalid params"},
 		{`{"name": "sea"}`, "n=1", "Variables require HCL"},
 	} {
 		if _, err := expandGang("f", c.src, VariableInputs{Assignments: strings.Fields(c.vars)}); err == nil || !strings.Contains(err.Error(), c.want) {
@@ -108,7 +108,7 @@ func TestExpandVariables_ReportsErrors(t *testing.T) {
 }
 
 func TestParseGangs_DoesNotCallFunctions(t *testing.T) {
-	if _, err := ParseGangs("request", []byte(seaGang(`params = { a = file("doc.go") }`))); err == nil {
+	if _, err := ParseGangs("request", []byte(gangWithAttributes(`params = { a = file("doc.go") }`))); err == nil {
 		t.Error("a request could read a file")
 	}
 }

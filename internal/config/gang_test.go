@@ -165,7 +165,7 @@ func TestParseError_FieldNamesTheFirstInvalidAttribute(t *testing.T) {
 
 func FuzzParseGangs(f *testing.F) {
 	f.Add([]byte(seaHCL))
-	f.Add([]byte(stageBlock("a", `array = "0-8:2,9%3"`) + stageBlock("b", `inputs = { x = "a[2].thumbnail" }`)))
+	f.Add([]byte(namedGangBlock("a", `array = "0-8:2,9%3"`) + namedGangBlock("b", `inputs = { x = "a[2].thumbnail" }`)))
 	f.Add([]byte("gang \"a\" {\n  gpus = 0x\n"))
 	f.Add([]byte("gang \"a\" {\n  params = { a = <<EOT\n${x}\nEOT\n }\n}"))
 	f.Add([]byte(`gang "a" { template = "%{ if true }" }`))

@@ -6,14 +6,14 @@ import (
 	"testing"
 )
 
-func expandLoops(value string) (string, error) {
+func expandAsParam(value string) (string, error) {
 	spec, err := expandGang("f", `locals {
   k      = range(1000)
   grid   = [for i in local.k : [for j in local.k : j] if false]
   ragged = [for i in local.k : range(i == 0 ? 1000 : 0)]
   text   = join("", [for i in local.k : "0123456789"])
 }
-`+seaGang("params = { a = "+value+" }"), VariableInputs{})
+`+gangWithAttributes("params = { a = "+value+" }"), VariableInputs{})
 	return string(spec.Params), err
 }
 
@@ -33,14 +33,14 @@ func TestExpandVariables_RefusesLargeLoops(t *testing.T) {
 		`[for i in local.k : local.text]`:                                               "f:10: Expression result too large",
 		`[for i in local.k : local.k]`:                                                  "f:10: Expression result too large",
 	} {
-		if _, err := expandLoops(value); !strings.Contains(fmt.Sprint(err), want) || strings.Count(err.Error(), "f:10:") != 1 {
+		if _, err := expandAsParam(value); !strings.Contains(fmt.Sprint(err), want) || strings.Count(err.Error(), "f:10:") != 1 {
 			t.Errorf("%s: got %v, want only %s", value, err, want)
 		}
 	}
 }
 
 func TestExpandVariables_RefusesLargeLoopsInLocals(t *testing.T) {
-	src := "locals {\n a = [for i in range(1000) : [for j in range(1000) : j]]\n b = concat(local.a, [])\n}\n" + seaGang("params = { a = local.b }")
+	src := "locals {\n a = [for i in range(1000) : [for j in range(1000) : j]]\n b = concat(local.a, [])\n}\n" + gangWithAttributes("params = { a = local.b }")
 	if _, err := expandGang("f", src, VariableInputs{}); !strings.HasPrefix(fmt.Sprint(err), "f:2: Too many loop iterations") {
 		t.Errorf("got %v, want an error about too many loop iterations at line 2", err)
 	}
@@ -56,7 +56,7 @@ func TestExpandVariables_AcceptsLoopsWithSmallResults(t *testing.T) {
 		`setproduct(local.k, local.k, [])`:                                                                 "[]",
 		`setproduct([1, 2], ["a"])`:                                                                        `[[1,"a"],[2,"a"]]`,
 	} {
-		if got, err := expandLoops(value); err != nil || got != `{"a":`+want+`}` {
+		if got, err := expandAsParam(value); err != nil || got != `{"a":`+want+`}` {
 			t.Errorf("%s: got %.80s, %v", value, got, err)
 		}
 	}

@@ -74,7 +74,7 @@ func (b *budgets) enforce() {
 		return
 	}
 	for _, l := range b.lanes.All() {
-		g := b.gangs.Active(l.Run())
+		g := b.gangs.ActiveOfRun(l.Run())
 		if g == nil {
 			continue
 		}

@@ -27,7 +27,7 @@ func TestBulkInput_NeedsFewSchedulingRounds(t *testing.T) {
 		},
 		"jobs that are gone": func(w *world) msg.Input {
 			for _, l := range w.core.lanes.All() {
-				w.core.lanes.Opened(l, w.version)
+				w.core.lanes.MarkOpened(l, w.version)
 			}
 			w.now = w.now.Add(blockedLaneTimeout + time.Second)
 			return msg.LaneJobsListed{}

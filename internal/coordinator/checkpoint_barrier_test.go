@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/gang/saves"
 )
 
-// barrierWorld runs a two-member gang of a plain program (protocol "none"). The keepers do not answer save orders:
+// barrierWorld runs a two-member gang of an ordinary program (protocol "none"). The keepers do not answer save orders:
 // the test reports each member's save status itself.
 type barrierWorld struct {
 	*world
@@ -20,7 +20,7 @@ type barrierWorld struct {
 	order   msg.SaveRun // the latest save order that a member received
 }
 
-func startPlainProgram(t *testing.T, edit func(*gang.Spec)) *barrierWorld {
+func startOrdinaryProgram(t *testing.T, edit func(*gang.Spec)) *barrierWorld {
 	w := &barrierWorld{world: readyWorld(t, 45, 2, 1)}
 	w.noProtocol = true
 	w.runSteps = 1_000_000
@@ -39,7 +39,7 @@ func startPlainProgram(t *testing.T, edit func(*gang.Spec)) *barrierWorld {
 
 // newBarrierWorld runs a program with a signal handler until its first checkpoint signal.
 func newBarrierWorld(t *testing.T, every, maxRun time.Duration) *barrierWorld {
-	w := startPlainProgram(t, func(s *gang.Spec) {
+	w := startOrdinaryProgram(t, func(s *gang.Spec) {
 		s.Checkpoint.Every = every
 		s.MaxRun = maxRun
 	})
@@ -86,7 +86,7 @@ func (w *barrierWorld) installHandlers() {
 
 func TestUpload_WaitsUntilAllMembersHaveSettled(t *testing.T) {
 	w := newBarrierWorld(t, 0, 0)
-	if ran := w.currentGang().RanFor(w.core.step.Now()); ran < plainInterval/2 {
+	if ran := w.currentGang().RanFor(w.core.step.Now()); ran < ordinaryInterval/2 {
 		t.Errorf("first signal after %v", ran)
 	}
 	w.reportStatus(0, msg.KeeperSaveStatus{})
@@ -98,8 +98,8 @@ func TestUpload_WaitsUntilAllMembersHaveSettled(t *testing.T) {
 		t.Fatal("the upload began before all members had settled")
 	}
 	w.runFor(6 * time.Second)
-	if len(w.currentGang().Saved()) != 1 {
-		t.Errorf("checkpoints: %v", w.currentGang().Saved())
+	if len(w.currentGang().SavedCheckpoints()) != 1 {
+		t.Errorf("checkpoints: %v", w.currentGang().SavedCheckpoints())
 	}
 }
 
@@ -114,7 +114,7 @@ func TestStalledSave_KeepsTheKeepersReason(t *testing.T) {
 
 func TestPeriodicSignal_WaitsForAMemberThatStartsLate(t *testing.T) {
 	for _, every := range []time.Duration{2 * time.Second, time.Minute} {
-		w := startPlainProgram(t, func(s *gang.Spec) { s.Checkpoint.Every = every })
+		w := startOrdinaryProgram(t, func(s *gang.Spec) { s.Checkpoint.Every = every })
 		w.until(2, "the first order", func() bool { return w.members[0] != nil && w.members[1] != nil })
 		first := w.order
 		w.reportStatus(0, msg.KeeperSaveStatus{HasHandler: true, Written: true}) // it wrote its configuration, which is not a checkpoint
@@ -133,7 +133,7 @@ func TestPeriodicSignal_WaitsForAMemberThatStartsLate(t *testing.T) {
 
 func TestPeriodicSignal_WaitsForASilentMemberAndKeepsItsInterval(t *testing.T) {
 	for every, due := range map[time.Duration]bool{2 * time.Second: true, time.Hour: false} {
-		w := startPlainProgram(t, func(s *gang.Spec) { s.Checkpoint.Every = every })
+		w := startOrdinaryProgram(t, func(s *gang.Spec) { s.Checkpoint.Every = every })
 		w.until(2, "the first save order", func() bool { return w.members[0] != nil && w.members[1] != nil })
 		w.reportStatus(0, hasHandler)
 		w.runFor(w.currentGang().Spec().StallTimeout() + 2*saveBackoff)
@@ -179,7 +179,7 @@ func TestPeriodicSignal_EndsWhenAMemberHasFinished(t *testing.T) {
 func TestMixedHandlers_AreReportedUntilAllHaveOne(t *testing.T) {
 	w := newPassiveWorld(t, func(s *gang.Spec) { s.Checkpoint.Every = time.Hour })
 	w.reportStatus(0, msg.KeeperSaveStatus{HasHandler: true, Waiting: "config.json changed"})
-	w.runFor(plainInterval)
+	w.runFor(ordinaryInterval)
 	g := w.currentGang()
 	w.reportStatus(0, hasHandler)
 	if !mentions(g.CheckpointError(), "other ranks do") {
@@ -193,7 +193,7 @@ func TestMixedHandlers_AreReportedUntilAllHaveOne(t *testing.T) {
 
 func TestMissingHandler_IsReportedWhenAPauseNeedsASave(t *testing.T) {
 	w := newPassiveWorld(t, func(*gang.Spec) {})
-	w.must(w.requestStop(w.currentGang().ID(), plainPause))
+	w.must(w.requestStop(w.currentGang().ID(), defaultPause))
 	w.reportStatus(0, noHandler)
 	w.reportStatus(1, noHandler)
 	if g := w.currentGang(); !mentions(g.CheckpointError(), noHandler.Unhandled) || g.CheckpointWarning() != "" {
@@ -223,8 +223,8 @@ func TestExitOnPeriodicSignal_RestartsAndBacksOff(t *testing.T) {
 				}
 				w.until(1, "the next attempt", func() bool { return g.Attempt() == i+2 && g.State() == gang.Running })
 				saved = saved || e.saves
-				if (g.Resumed() != nil) != saved || g.Failures() != 0 {
-					t.Errorf("attempt %d resumed from %v after %d failures", g.Attempt(), g.Resumed(), g.Failures())
+				if (g.ResumeCheckpoint() != nil) != saved || g.Failures() != 0 {
+					t.Errorf("attempt %d resumed from %v after %d failures", g.Attempt(), g.ResumeCheckpoint(), g.Failures())
 				}
 				w.until(1, "the first save order", func() bool { return w.members[0].run == g.Run() && w.members[1].run == g.Run() })
 				w.installHandlers()
@@ -271,8 +271,8 @@ func TestPreemption_DoesNotShortenTheWaitForAnOwnSave(t *testing.T) {
 	w.preemptAndReport(msg.KeeperSaveStatus{Written: true, Evidence: firstSave(10 * time.Second)}, noHandler)
 	g := w.currentGang()
 	w.until(2, "the stop", func() bool { return g.State() != gang.Running })
-	if len(g.Saved()) != 1 || !mentions(g.CheckpointError(), "more files") {
-		t.Errorf("checkpoints %v: %q", g.Saved(), g.CheckpointError())
+	if len(g.SavedCheckpoints()) != 1 || !mentions(g.CheckpointError(), "more files") {
+		t.Errorf("checkpoints %v: %q", g.SavedCheckpoints(), g.CheckpointError())
 	}
 }
 

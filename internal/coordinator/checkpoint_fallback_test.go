@@ -21,27 +21,27 @@ func (w *world) restartWithCheckpoints() (*gangs.Gang, []gang.Saved) {
 	w.runSteps = 1000
 	w.slowPrefetch = true
 	g := w.core.gangs.Get(w.submit(checkpointedSpec("production", 16, 8)))
-	w.until(2, "two checkpoints", func() bool { return len(g.Saved()) == gang.MaxSaved })
+	w.until(2, "two checkpoints", func() bool { return len(g.SavedCheckpoints()) == gang.MaxSaved })
 	w.send(msg.LaneJobRemoved{Lane: g.Members()[1].Lane})
 	w.awaitPrefetch(g)
-	return g, g.Saved()
+	return g, g.SavedCheckpoints()
 }
 
 // failPrefetch checks which checkpoint the gang is downloading, and makes member 0 report a failure.
 func (w *world) failPrefetch(g *gangs.Gang, want gang.Saved, damaged bool) {
 	w.t.Helper()
 	w.awaitPrefetch(g)
-	if *g.Resumed() != want || g.Failures() != 0 {
-		w.t.Fatalf("attempt %d resumes from %+v after %d failures, want %+v", g.Attempt(), g.Resumed(), g.Failures(), want)
+	if *g.ResumeCheckpoint() != want || g.Failures() != 0 {
+		w.t.Fatalf("attempt %d resumes from %+v after %d failures, want %+v", g.Attempt(), g.ResumeCheckpoint(), g.Failures(), want)
 	}
-	w.send(msg.KeeperPrefetched{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Err: "no such object", Unusable: true, Damaged: damaged})
+	w.send(msg.KeeperPrefetched{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Err: "no such object", CheckpointUnusable: true, CheckpointDamaged: damaged})
 }
 
 // awaitRotation waits until the next attempt has replaced both checkpoints in the record.
 func (w *world) awaitRotation(g *gangs.Gang) {
 	w.t.Helper()
 	w.slowPrefetch = false
-	w.until(2, "two new checkpoints", func() bool { return len(g.Saved()) == 2 && g.Saved()[1].Attempt > 1 })
+	w.until(2, "two new checkpoints", func() bool { return len(g.SavedCheckpoints()) == 2 && g.SavedCheckpoints()[1].Attempt > 1 })
 }
 
 func TestRestore_DamageNeedsConfirmation(t *testing.T) {
@@ -62,8 +62,8 @@ func TestRestore_DamageNeedsConfirmation(t *testing.T) {
 			}
 			w.awaitRotation(g)
 			last := g.Attempts()[len(g.Attempts())-1]
-			if *g.Resumed() != saved[c.from] || last.Failure != string(failure.CheckpointUnreadable) {
-				t.Errorf("resumed from %+v of %+v: %+v", g.Resumed(), saved, g.Record())
+			if *g.ResumeCheckpoint() != saved[c.from] || last.Failure != string(failure.CheckpointUnreadable) {
+				t.Errorf("resumed from %+v of %+v: %+v", g.ResumeCheckpoint(), saved, g.Record())
 			}
 		})
 	}
@@ -85,8 +85,8 @@ func TestRestore_RejectedOnce(t *testing.T) {
 		t.Errorf("record = %+v", g.Record())
 	}
 	w.awaitRotation(g)
-	if *g.Resumed() != saved[0] || len(w.saved[g.ID()]) != gang.MaxSaved {
-		t.Errorf("resumed from %+v of %+v; stored: %+v", g.Resumed(), saved, w.saved)
+	if *g.ResumeCheckpoint() != saved[0] || len(w.saved[g.ID()]) != gang.MaxSaved {
+		t.Errorf("resumed from %+v of %+v; stored: %+v", g.ResumeCheckpoint(), saved, w.saved)
 	}
 }
 
@@ -99,12 +99,12 @@ func TestRestore_OneNodeCannotConfirmItsRejection(t *testing.T) {
 	for range 3 {
 		w.awaitPrefetch(g)
 		l := g.Lanes()[slices.IndexFunc(g.Lanes(), func(l *lanes.Lane) bool { return l.Node() == faulty })]
-		w.send(msg.KeeperPrefetched{Keeper: l.Keeper(), Run: g.Run(), Err: "another model", Unusable: true})
+		w.send(msg.KeeperPrefetched{Keeper: l.Keeper(), Run: g.Run(), Err: "another model", CheckpointUnusable: true})
 	}
 	w.send(msg.CancelRequest{ID: other, Reply: 900})
 	w.awaitRotation(g)
-	if *g.Resumed() != saved[0] || placedOn(g, faulty) {
-		t.Errorf("resumed from %+v of %+v on %v", g.Resumed(), saved, g.Members())
+	if *g.ResumeCheckpoint() != saved[0] || placedOn(g, faulty) {
+		t.Errorf("resumed from %+v of %+v on %v", g.ResumeCheckpoint(), saved, g.Members())
 	}
 }
 
@@ -117,17 +117,17 @@ func TestRestore_RejectedCheckpointsStayStored(t *testing.T) {
 			w.failPrefetch(g, s, false)
 		}
 		w.slowPrefetch = false
-		w.until(2, "a new checkpoint", func() bool { return len(g.Saved()) > 0 })
-		if stored := w.saved[g.ID()]; g.Resumed() != nil || !slices.Equal(stored[1:], saved) {
-			t.Errorf("resumed from %+v; stored: %+v, want also %+v", g.Resumed(), stored, saved)
+		w.until(2, "a new checkpoint", func() bool { return len(g.SavedCheckpoints()) > 0 })
+		if stored := w.saved[g.ID()]; g.ResumeCheckpoint() != nil || !slices.Equal(stored[1:], saved) {
+			t.Errorf("resumed from %+v; stored: %+v, want also %+v", g.ResumeCheckpoint(), stored, saved)
 		}
 		g.Record().Rejected[0].RunMillis += time.Hour.Milliseconds()
 		best := g.Record().Rejected[0].Saved
 		w.until(2, "a commit is in flight", func() bool { return w.saving[g.Run()].commit != nil })
 		w.send(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Class: "internal"})
-		w.until(2, "failure", func() bool { return g.State() == gang.Failed && g.Unlisted() == 0 })
-		if g.Saved()[0] != best {
-			t.Errorf("retained %+v, want %+v first", g.Saved(), best)
+		w.until(2, "failure", func() bool { return g.State() == gang.Failed && g.UnlistedAttempt() == 0 })
+		if g.SavedCheckpoints()[0] != best {
+			t.Errorf("retained %+v, want %+v first", g.SavedCheckpoints(), best)
 		}
 	}
 }
@@ -166,17 +166,17 @@ func TestRestore_ListingOutlastsOutageAndFailovers(t *testing.T) {
 			t.Errorf("record = %+v", g.Record())
 		}
 		resumer := gangs.New(resumeSpec(id), w.core.gangs.NextSeq(w.now), w.now)
-		if err := w.core.gangs.Inherit(resumer, g); !retryable && !errors.Is(err, gang.ErrNotNow) {
+		if err := w.core.gangs.InheritCheckpoints(resumer, g); !retryable && !errors.Is(err, gang.ErrNotNow) {
 			t.Errorf("resume_from before the listing: %v", err)
 		}
 		w.storeDown = false
-		w.until(2, "the record has the newest checkpoint", func() bool { return slices.Contains(g.Saved(), newest) })
+		w.until(2, "the record has the newest checkpoint", func() bool { return slices.Contains(g.SavedCheckpoints(), newest) })
 		if !retryable {
 			continue
 		}
 		w.awaitRotation(g)
-		if g.Resumed() == nil || *g.Resumed() != newest {
-			t.Errorf("resumed from %+v, want %+v", g.Resumed(), newest)
+		if g.ResumeCheckpoint() == nil || *g.ResumeCheckpoint() != newest {
+			t.Errorf("resumed from %+v, want %+v", g.ResumeCheckpoint(), newest)
 		}
 	}
 }

@@ -15,7 +15,7 @@ var noHandler = msg.KeeperSaveStatus{Idle: true, Unhandled: "rank 0: none of its
 // newPassiveWorld runs a program without a signal handler, until the first check has found no saves. gangd is passive
 // toward such a program: it sends no signal, and collects the saves that the program makes by itself.
 func newPassiveWorld(t *testing.T, edit func(*gang.Spec)) *barrierWorld {
-	w := startPlainProgram(t, edit)
+	w := startOrdinaryProgram(t, edit)
 	w.until(2, "the first save order", func() bool { return w.members[0] != nil && w.members[1] != nil })
 	w.reportStatus(0, noHandler)
 	w.reportStatus(1, noHandler)
@@ -55,10 +55,10 @@ func TestPassiveSave_WarnsOnlyAfterAnHourWithoutACheckpoint(t *testing.T) {
 	}
 	startTime := w.now
 	w.saveUnprompted(time.Minute)
-	if g.CheckpointError() != "" || len(g.Saved()) != 1 || w.order.CommittedStep != first.Step || w.now.Sub(startTime) > 3*saveBackoff {
-		t.Fatalf("after %v: %v, %q, %+v", w.now.Sub(startTime), g.Saved(), g.CheckpointError(), w.order)
+	if g.CheckpointError() != "" || len(g.SavedCheckpoints()) != 1 || w.order.CommittedStep != first.Step || w.now.Sub(startTime) > 3*saveBackoff {
+		t.Fatalf("after %v: %v, %q, %+v", w.now.Sub(startTime), g.SavedCheckpoints(), g.CheckpointError(), w.order)
 	}
-	if age := w.now.Sub(time.UnixMilli(g.Saved()[0].At)); age < time.Minute {
+	if age := w.now.Sub(time.UnixMilli(g.SavedCheckpoints()[0].At)); age < time.Minute {
 		t.Errorf("the checkpoint is dated by its upload, %v ago", age)
 	}
 }
@@ -82,7 +82,7 @@ func TestPassiveSave_EndsWhenAHandlerAppears(t *testing.T) {
 	w.installHandlers()
 	g := w.currentGang()
 	w.until(2, "the signal", func() bool { return !w.order.Passive })
-	if g.CheckpointError() != "" || g.RanFor(w.core.step.Now()) < plainInterval-time.Second {
+	if g.CheckpointError() != "" || g.RanFor(w.core.step.Now()) < ordinaryInterval-time.Second {
 		t.Errorf("signalled after %v: %q", g.RanFor(w.core.step.Now()), g.CheckpointError())
 	}
 }
@@ -116,8 +116,8 @@ func TestPreemption_WaitsOnlyForASave(t *testing.T) {
 			w.runFor(time.Second)
 			waited := g.State() == gang.Running
 			w.until(2, "the stop", func() bool { return g.State() != gang.Running })
-			if problem := g.CheckpointError(); waited != c.waits || len(g.Saved()) != c.checkpoints || !strings.Contains(problem, c.problem) || (problem == "") != (c.problem == "") {
-				t.Errorf("waited %t, with checkpoints %v: %q", waited, g.Saved(), problem)
+			if problem := g.CheckpointError(); waited != c.waits || len(g.SavedCheckpoints()) != c.checkpoints || !strings.Contains(problem, c.problem) || (problem == "") != (c.problem == "") {
+				t.Errorf("waited %t, with checkpoints %v: %q", waited, g.SavedCheckpoints(), problem)
 			}
 		})
 	}
@@ -135,13 +135,13 @@ func TestPassiveSave_AtStartupIsNoProgress(t *testing.T) {
 		}
 		w.send(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Class: "crash", Retryable: true})
 		if g.Failures() != want || w.order.SelfSaving != (want == 1) {
-			t.Errorf("%d failures after the checkpoints %+v, want %d", g.Failures(), g.Saved(), want)
+			t.Errorf("%d failures after the checkpoints %+v, want %d", g.Failures(), g.SavedCheckpoints(), want)
 		}
 	}
 }
 
 func TestStepTimeout_WithoutProtocol(t *testing.T) {
-	w := startPlainProgram(t, func(s *gang.Spec) { s.Timeouts = gang.HangTimeouts{Start: 2 * time.Minute, Step: 30 * time.Second} })
+	w := startOrdinaryProgram(t, func(s *gang.Spec) { s.Timeouts = gang.HangTimeouts{Start: 2 * time.Minute, Step: 30 * time.Second} })
 	g := w.currentGang()
 	w.runFor(100 * time.Second)
 	for range 10 {

@@ -14,9 +14,9 @@ func (w *world) failGangWithCheckpoints() *gangs.Gang {
 	w.t.Helper()
 	w.runSteps = 30
 	g := w.core.gangs.Get(w.submit(checkpointedSpec("production", 16, 8)))
-	w.until(2, "two checkpoints", func() bool { return len(g.Saved()) == gang.MaxSaved })
+	w.until(2, "two checkpoints", func() bool { return len(g.SavedCheckpoints()) == gang.MaxSaved })
 	w.send(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Class: "internal"})
-	w.until(2, "failure", func() bool { return g.State() == gang.Failed && g.Unlisted() == 0 })
+	w.until(2, "failure", func() bool { return g.State() == gang.Failed && g.UnlistedAttempt() == 0 })
 	return g
 }
 
@@ -80,14 +80,14 @@ func TestRestore_TriesEachDamagedCheckpointOnce(t *testing.T) {
 	w := readyWorld(t, 3, 2, 2)
 	g := w.startDownloadingGang()
 	w.verifyErr = msg.ErrCheckpointDamaged
-	for _, want := range g.Saved() {
+	for _, want := range g.SavedCheckpoints() {
 		w.awaitPrefetch(g)
-		if *g.Resumed() != want {
-			t.Fatalf("resuming from %+v, want %+v", g.Resumed(), want)
+		if *g.ResumeCheckpoint() != want {
+			t.Fatalf("resuming from %+v, want %+v", g.ResumeCheckpoint(), want)
 		}
 		run := g.Run()
 		for _, l := range g.Lanes() {
-			w.send(msg.KeeperPrefetched{Keeper: l.Keeper(), Run: run, Err: "bad sum", Unusable: true, Damaged: true})
+			w.send(msg.KeeperPrefetched{Keeper: l.Keeper(), Run: run, Err: "bad sum", CheckpointUnusable: true, CheckpointDamaged: true})
 		}
 	}
 	w.until(2, "failure", func() bool { return g.State() == gang.Failed })

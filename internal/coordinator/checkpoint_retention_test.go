@@ -32,7 +32,7 @@ func TestCheckpoint_OutlivesItsGangHoweverThatEnds(t *testing.T) {
 		w := twoFinishedWorld(t, 1)
 		w.runSteps = 300
 		g := w.core.gangs.Get(w.submit(resumeSpec("")))
-		w.until(2, "a checkpoint", func() bool { return g.State() == gang.Running && len(g.Saved()) > 0 })
+		w.until(2, "a checkpoint", func() bool { return g.State() == gang.Running && len(g.SavedCheckpoints()) > 0 })
 		end(w, g)
 		w.await(g.ID(), state)
 		w.runToSuccess(2)
@@ -52,7 +52,7 @@ func TestRetain_LimitsResumesAcrossAFailover(t *testing.T) {
 	spec := resumeSpec("")
 	spec.Checkpoint.Retain = new(2 * time.Hour)
 	g := w.core.gangs.Get(w.submit(spec))
-	w.until(2, "a checkpoint", func() bool { return len(g.Saved()) > 0 })
+	w.until(2, "a checkpoint", func() bool { return len(g.SavedCheckpoints()) > 0 })
 	id := g.ID()
 	w.send(msg.CancelRequest{ID: id, Reply: 900})
 	w.await(id, gang.Cancelled)
@@ -84,7 +84,7 @@ func TestRetain_ZeroDeletesCheckpointsAtOnce(t *testing.T) {
 	spec := resumeSpec("")
 	spec.Checkpoint.Retain = new(time.Duration)
 	g := w.core.gangs.Get(w.submit(spec))
-	w.until(2, "a checkpoint", func() bool { return len(g.Saved()) > 0 })
+	w.until(2, "a checkpoint", func() bool { return len(g.SavedCheckpoints()) > 0 })
 	w.send(msg.CancelRequest{ID: g.ID(), Reply: 900})
 	w.until(2, "deletion", func() bool { return !g.HasCheckpointData() })
 	if len(w.saved) > 0 || !w.refusesResume(resumeSpec(g.ID())) {
@@ -109,7 +109,7 @@ func TestRetain_DefaultOfAnEarlierReleaseIsLifted(t *testing.T) {
 func TestResumeFrom_AnotherTemplateNeedsAUser(t *testing.T) {
 	w := readyWorld(t, 1, 2, 2)
 	source := w.failGangWithCheckpoints()
-	w.core.gangs.LaunchedWith(source, 0) // its template is unknown, as in a record of release 0.3
+	w.core.gangs.RecordTemplateVersion(source, 0) // its template is unknown, as in a record of release 0.3
 	spec := resumeSpec(source.ID())
 	spec.Template = "other"
 	if !w.refusesResume(spec) {
@@ -153,9 +153,9 @@ func TestResumeFrom_RootAcceptsWhatOnlyRootTemplatesWrote(t *testing.T) {
 			accepted, err := w.core.admission.accept(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: template}})
 			w.must(err)
 			g := accepted[0]
-			w.until(2, "a checkpoint", func() bool { return g.State() == gang.Running && len(g.Saved()) > 0 })
+			w.until(2, "a checkpoint", func() bool { return g.State() == gang.Running && len(g.SavedCheckpoints()) > 0 })
 			w.send(msg.KeeperError{Keeper: g.Lanes()[0].Keeper(), Run: g.Run(), Class: "internal"})
-			w.until(2, "failure", func() bool { return g.State() == gang.Failed && g.Unlisted() == 0 })
+			w.until(2, "failure", func() bool { return g.State() == gang.Failed && g.UnlistedAttempt() == 0 })
 			spec = resumeSpec(g.ID())
 		}
 		w.restart(2)

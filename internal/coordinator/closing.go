@@ -47,11 +47,11 @@ func (st *stopper) loseLane(l *lanes.Lane, why string) {
 	if !st.lanes.MarkLost(l, why) {
 		return
 	}
-	st.pools.LaneInterrupted(l)
+	st.pools.HandleLaneInterrupted(l)
 	st.nodes.AddFaults(l.UUIDs())
-	if g := st.gangs.OfRun(l.Run()); g != nil && g.CauseGuessed() && g.Unfinished(l) {
+	if g := st.gangs.OfRun(l.Run()); g != nil && g.CauseGuessed() && g.HasUnfinishedMemberOn(l) {
 		st.gangs.CorrectCause(g, l, failure.NodeLost, st.describeLoss(l, why)+"; its peers reported "+msg.ClassPeerLost)
-		st.gangs.Avoid(g, l.Node())
+		st.gangs.AvoidNode(g, l.Node())
 	}
 	st.blameLoss(l, why)
 	st.failLost(l, why)
@@ -64,7 +64,7 @@ func (st *stopper) loseLane(l *lanes.Lane, why string) {
 func (st *stopper) applyLostLaneDeadlines(l *lanes.Lane) {
 	reachable := l.Connected() && !st.nodes.Silent(l.UUIDs())
 	if reachable {
-		st.lanes.AwaitClose(l)
+		st.lanes.SetCloseDeadline(l)
 		if l.CloseOverdue(st.step.Now()) {
 			st.abandon(l)
 		}
@@ -74,7 +74,7 @@ func (st *stopper) applyLostLaneDeadlines(l *lanes.Lane) {
 	switch {
 	case st.step.Now().Before(l.LeaseEnd()):
 	case !reachable && (!l.WasAdmitted() || holdsNothing || st.nodes.Decommissioned(l.Node(), l.UUIDs())):
-		st.lanes.AllocationEnded(l)
+		st.lanes.MarkAllocationEnded(l)
 		st.laneClosed(l)
 	case l.Gang() != "":
 		st.lanes.Detach(l, st.settleRun)
@@ -84,7 +84,7 @@ func (st *stopper) applyLostLaneDeadlines(l *lanes.Lane) {
 // laneClosed handles a lane whose processes are gone. It settles the gang before it frees the GPUs, so that a
 // requeued gang is back at its old queue position when the GPUs are reassigned.
 func (st *stopper) laneClosed(l *lanes.Lane) {
-	if st.lanes.Closed(l) {
+	if st.lanes.MarkClosed(l) {
 		st.settleRun(l.Run())
 		st.release(l)
 	}
@@ -122,10 +122,10 @@ func (st *stopper) dropNode(id string) {
 		return
 	}
 	if err := st.engine.Send(scheduler.NodeGone{ID: id}); err != nil {
-		st.step.Fault("remove node %s: %w", id, err)
+		st.step.ReportInternalError("remove node %s: %w", id, err)
 		return
 	}
 	st.nodes.Delete(id)
 	st.step.Lanes.WakeAll() // so that the node's idle lanes close
-	st.pools.NodeChanged(id)
+	st.pools.HandleNodeChange(id)
 }

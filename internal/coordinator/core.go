@@ -130,7 +130,7 @@ func (c *Core) dispatch(in msg.Input) {
 	case msg.Subscribers:
 		c.gangs.SetSubscribers(in.Tenants)
 	case msg.EndingsAnnounced:
-		c.gangs.Announced(in.IDs)
+		c.gangs.MarkAnnounced(in.IDs)
 	case msg.ReorderRequest:
 		c.reorder(in)
 	case msg.WindowRequest:
@@ -142,10 +142,10 @@ func (c *Core) dispatch(in msg.Input) {
 	case msg.EndQuarantineRequest:
 		c.step.Reply(in.Reply, c.endQuarantine(in))
 	case msg.HealthCheckFailed:
-		c.health.Confirm(in.UUID, in.Since)
+		c.health.ConfirmQuarantine(in.UUID, in.Since)
 		c.step.Reply(in.Reply, nil)
 	case msg.CheckRefused:
-		c.checks.Refused(in)
+		c.checks.RecordRefusal(in)
 	case msg.TokenRequest:
 		c.step.Reply(in.Reply, c.tokens.Create(in.Record, c.step.Now()))
 	case msg.TokenGoneRequest:
@@ -166,11 +166,11 @@ func (c *Core) dispatch(in msg.Input) {
 		c.driverUp(in)
 	case msg.DriverDown:
 		c.caches.Disconnect(in.UUIDs)
-		c.nodes.DriverDown(in.UUIDs)
-		c.probes.DriverDown(in.UUIDs)
+		c.nodes.HandleDriverDown(in.UUIDs)
+		c.probes.HandleDriverDown(in.UUIDs)
 		c.disks.SetHost(in.UUIDs, msg.DiskPressure{}, nil)
 	case msg.NodeChecked:
-		c.probes.NodeChecked(in)
+		c.probes.RecordCheckResult(in)
 	case msg.HostSilent:
 		c.nodes.MarkSilent(in.UUIDs)
 		c.wakeHolders(in.UUIDs...)
@@ -178,16 +178,16 @@ func (c *Core) dispatch(in msg.Input) {
 		c.nodes.MarkResponsive(in.UUIDs)
 	case msg.LaneJobsListed:
 		c.listLaneJobs(in.Jobs, c.step.Now().Add(-in.Age))
-		c.pools.NomadListed()
+		c.pools.MarkNomadListed()
 	case msg.LaneJobChanged:
 		c.laneJobChanged(in.Job)
 	case msg.LaneJobRemoved:
-		if l := c.lanes.Get(in.Lane); l != nil && l.Purge() == lanes.PurgeNone {
+		if l := c.lanes.Get(in.Lane); l != nil && l.PurgeState() == lanes.PurgeNone {
 			c.laneJobGone(l)
 		}
-		c.strays.Removed(in.Lane)
+		c.strays.HandleJobStopped(in.Lane)
 	case msg.LaneBlocked:
-		if l := c.lanes.Get(in.Lane); l != nil && c.lanes.Blocked(l, in) && c.launcher.takenPort(l) == "" {
+		if l := c.lanes.Get(in.Lane); l != nil && c.lanes.MarkBlocked(l, in) && c.launcher.takenPort(l) == "" {
 			c.closeIdleOnNode(l)
 		}
 	case msg.TemplatePlacement:
@@ -207,23 +207,23 @@ func (c *Core) dispatch(in msg.Input) {
 	case msg.PrefetchRequest:
 		c.caches.PrefetchWeights(in)
 	case msg.TemplateSeen:
-		c.templates.Seen(in)
+		c.templates.RecordVersion(in)
 	case msg.TemplateProbed:
-		if c.templates.Probed(in) {
+		if c.templates.HandleProbeResult(in) {
 			c.queue.ApplyTemplateHold(in.Name)
 		}
 	case msg.Published:
 		c.published(in)
 	case msg.LocalCommitted:
-		c.checkpoints.LocalCommitted(in, func(g *gangs.Gang) time.Duration { return c.lanes.LostAfter(g) })
+		c.checkpoints.HandleLocalCommitResult(in, func(g *gangs.Gang) time.Duration { return c.lanes.LostAfter(g) })
 	case msg.SavedFound:
-		c.launcher.continueStart(c.checkpoints.SavedFound(in))
+		c.launcher.continueStart(c.checkpoints.HandleListResult(in))
 	case msg.SavedVerified:
-		c.launcher.continueStart(c.checkpoints.SavedVerified(in))
+		c.launcher.continueStart(c.checkpoints.HandleVerifyResult(in))
 	case msg.SavedDropped:
-		c.checkpoints.SavedDropped(in)
+		c.checkpoints.HandleDeletionResult(in)
 	case msg.GangArchived:
-		c.retention.GangArchived(in)
+		c.retention.HandleArchiveResult(in)
 	case msg.ArchiveRequest:
 		c.step.Reply(in.Reply, c.retention.ArchiveNow(in.ID))
 	case msg.Reconfigure:
@@ -245,7 +245,7 @@ func (c *Core) dispatch(in msg.Input) {
 	case msg.KeeperReport:
 		c.observeKeeper(in)
 	default:
-		c.step.Fault("unknown input type %T", in)
+		c.step.ReportInternalError("unknown input type %T", in)
 	}
 }
 
@@ -253,7 +253,7 @@ func (c *Core) dispatch(in msg.Input) {
 // because executing a decision can cause more events.
 func (c *Core) runEngine() {
 	c.checks.WithholdNew()
-	for c.caches.Flush(); c.engine.Undecided(); c.caches.Flush() {
+	for c.caches.Flush(); c.engine.HasUndecidedEvents(); c.caches.Flush() {
 		c.strays.HoldGangs(c.queue.Delay)
 		for _, d := range c.engine.Conclude() {
 			c.step.Reserve()
@@ -267,7 +267,7 @@ func (c *Core) execute(d scheduler.Decision) {
 	case scheduler.Start:
 		c.launcher.launch(d)
 	case scheduler.Stop:
-		switch g := c.gangs.Active(msg.Run{Gang: d.ID, Attempt: d.Attempt}); {
+		switch g := c.gangs.ActiveOfRun(msg.Run{Gang: d.ID, Attempt: d.Attempt}); {
 		case g == nil: // the attempt is already ending, which frees its GPUs
 		case c.checkpoints.WorthSaving(g, d):
 			c.checkpoints.SaveAndStop(g, d)
@@ -283,10 +283,10 @@ func (c *Core) execute(d scheduler.Decision) {
 	case scheduler.Reserve:
 		c.step.Notify(d.ID)
 	case scheduler.CallOff:
-		if g := c.gangs.Active(msg.Run{Gang: d.ID, Attempt: d.Attempt}); g != nil {
+		if g := c.gangs.ActiveOfRun(msg.Run{Gang: d.ID, Attempt: d.Attempt}); g != nil {
 			c.checkpoints.CancelStop(g) // the preemptor no longer needs its GPUs
 		}
 	default:
-		c.step.Fault("unknown decision type %T", d)
+		c.step.ReportInternalError("unknown decision type %T", d)
 	}
 }

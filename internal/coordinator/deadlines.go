@@ -29,7 +29,7 @@ func (c *Core) tick() {
 	c.queue.ExpireAvoidance()
 	c.queue.EndBackoffs()
 	c.queue.ExpireWriters()
-	c.checks.Run(c.launcher.startCheck, c.stopper.endQueued)
+	c.checks.Run(c.launcher.launchRequiredCheck, c.stopper.endQueued)
 	c.templates.ProbeDue()
 	c.results.RetryDue()
 	c.drains.holdNodes()
@@ -46,11 +46,11 @@ func (c *Core) tick() {
 	c.maintenance.WakeLanes()
 	c.applyDueDeadlines()
 	c.stats.Sample()
-	c.blockedJobs.Yield(c.stopper.closeIdle)
+	c.blockedJobs.YieldIdleLanes(c.stopper.closeIdle)
 	c.templateNodes.Prune(c.templates.Names(), c.gangs.OwnSets())
 	c.namedNodes.Prune(c.gangs.StateOf)
 	c.maintenance.Expire()
-	c.caches.Stage(func(id gang.ID, why string) { c.stopper.endQueued(c.gangs.Get(id), gang.Failed, why) })
+	c.caches.StageDownloads(func(id gang.ID, why string) { c.stopper.endQueued(c.gangs.Get(id), gang.Failed, why) })
 	c.tokens.Expire(c.step.Now())
 	c.admission.rates.expire(c.step.Now())
 	c.budgets.enforce()
@@ -73,7 +73,7 @@ func (c *Core) applyLaneDeadlines(l *lanes.Lane) {
 		c.stopper.release(l)
 	case c.liveness.Overdue(l):
 		c.handleSilentLane(l)
-	case !l.PausedAt().IsZero() && c.gangs.Active(l.Run()) != nil:
+	case !l.PausedAt().IsZero() && c.gangs.ActiveOfRun(l.Run()) != nil:
 		c.resumeLane(l)
 	case l.State() == gang.LaneOpening && l.WaitsForNomad() && c.step.Now().Sub(l.BlockedSince()) > blockedLaneTimeout:
 		c.launcher.notPlaced(l)
@@ -100,7 +100,7 @@ func (c *Core) handleSilentLane(l *lanes.Lane) {
 		return
 	}
 	why := c.liveness.DescribeSilence(l)
-	if g := c.gangs.Active(l.Run()); g != nil && l.Allocation() == "" {
+	if g := c.gangs.ActiveOfRun(l.Run()); g != nil && l.Allocation() == "" {
 		c.stopper.Fail(g, failure.NodeExcluded, fmt.Sprintf("member %d could not start on %s: %s", l.Member(), c.nodes.Name(l.Node()), why), l)
 		return
 	}
@@ -111,19 +111,19 @@ func (c *Core) handleSilentLane(l *lanes.Lane) {
 // also be added to nextGangCheck.
 func (c *Core) applyGangDeadlines(g *gangs.Gang) {
 	c.stopper.stopForShutdown(g)
-	if c.gangs.Active(g.Run()) == nil {
+	if c.gangs.ActiveOfRun(g.Run()) == nil {
 		return
 	}
 	c.gangs.RecordRunning(g)
 	switch {
 	case c.applyStoreDeadline(g):
 	case g.AwaitsDispatch():
-		c.gangs.AwaitMembers(g, c.cfg.readyTimeout(g)+maxTimerInterval) // once its lanes are dispatched, the gang's next check may be up to maxTimerInterval away
+		c.gangs.RestartBarrierTimeout(g, c.cfg.readyTimeout(g)+maxTimerInterval) // once its lanes are dispatched, the gang's next check may be up to maxTimerInterval away
 	case g.State() == gang.Launching && c.liveness.SuspectMember(g) != nil:
-		c.gangs.AwaitMembers(g, c.cfg.readyTimeout(g))
+		c.gangs.RestartBarrierTimeout(g, c.cfg.readyTimeout(g))
 	case g.State() == gang.Launching && c.step.Now().After(g.ReadyBy()):
 		c.launcher.notReady(g)
-	case g.PastMaxRun(c.step.Now()) && c.liveness.Observed(g) && !c.checkpoints.SaveAtMaxRun(g):
+	case g.PastMaxRun(c.step.Now()) && c.liveness.HasCurrentReports(g) && !c.checkpoints.SaveAtMaxRun(g):
 		c.checkpoints.FailAtMaxRun(g)
 	case g.State() == gang.Running:
 		c.checkpoints.AdvanceRequestedStop(g)
@@ -178,8 +178,8 @@ func (c *Core) autoscale() {
 			c.removeNode(id)
 		}
 	}
-	c.runEngine() // start the gangs that fit first, so that they do not count as demand for more nodes
-	c.step.Cut()  // write the pools' records in a separate transaction
+	c.runEngine()     // start the gangs that fit first, so that they do not count as demand for more nodes
+	c.step.EndBatch() // write the pools' records in a separate transaction
 	c.pools.PlanRound()
-	c.step.Cut()
+	c.step.EndBatch()
 }

@@ -31,9 +31,9 @@ type demand struct {
 // ForEngine returns the gang for its next attempt, with the current estimates.
 func (d *demand) ForEngine(g *gangs.Gang) scheduler.Gang {
 	out := g.ForEngine()
-	out.Spec = d.estimator.Complete(g.Spec())
+	out.Spec = d.estimator.WithEstimates(g.Spec())
 	out.Held = d.Held(g)
-	d.pools.Enqueued(out)
+	d.pools.HandleEnqueued(out)
 	out.Within = d.nodeSets(g)
 	return out
 }
@@ -56,16 +56,16 @@ func (d *demand) Held(g *gangs.Gang) bool {
 	return g.Held() || len(g.LostWriters()) > 0 || d.budgets.blocks(g) || g.IsCheck()
 }
 
-// Arrived records a gang's arrival for the forecast, when the gang first becomes eligible to start.
-func (d *demand) Arrived(g *gangs.Gang) {
-	d.forecasts.Arrived(d.ForForecast(g), d.step.Now())
+// RecordArrival records a gang's arrival for the forecast, when the gang first becomes eligible to start.
+func (d *demand) RecordArrival(g *gangs.Gang) {
+	d.forecasts.RecordArrival(d.ForForecast(g), d.step.Now())
 }
 
 // ForForecast is like ForEngine, but has no side effects. It omits the node sets for cached weights, because
 // computing them changes the caches' state.
 func (d *demand) ForForecast(g *gangs.Gang) scheduler.Gang {
 	out := g.ForEngine()
-	out.Spec = d.estimator.Complete(g.Spec())
+	out.Spec = d.estimator.WithEstimates(g.Spec())
 	for _, r := range d.templateNodes.Restrictions(g.Spec()) {
 		out.Within = append(out.Within, r.Name)
 	}

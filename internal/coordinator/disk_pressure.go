@@ -23,7 +23,7 @@ func (st *stopper) relieveDisk(uuids []string, p nodes.DiskPressure) {
 		return l.Gang() == "" && l.Connected() && !l.Abandoned() && (l.State() == gang.LaneIdle || l.State() == gang.LaneClosing)
 	})
 	for _, l := range onNode {
-		g := st.gangs.Active(l.Run())
+		g := st.gangs.ActiveOfRun(l.Run())
 		isOffender := st.disks.Observe(l, p)
 		if isOffender && g != nil {
 			kind, why, _ := st.disks.Explain(g)
@@ -39,7 +39,7 @@ func (st *stopper) blameDisk(g *gangs.Gang) {
 	case kind == "" || !g.SpentRetry() || g.EndedAttempt().Failure == string(failure.DiskExceeded):
 	case kind == failure.DiskExceeded:
 		st.gangs.CorrectCause(g, l, kind, why+"; "+g.Why())
-		st.gangs.Avoid(g, l.Node())
+		st.gangs.AvoidNode(g, l.Node())
 	default:
 		st.gangs.CorrectAndRefund(g, l, kind, why+"; "+g.Why())
 	}

@@ -52,7 +52,7 @@ func TestDiskPressure_StopsOnlyTheOffender(t *testing.T) {
 	spec := checkpointedSpec("production", 4, 4)
 	spec.InfraRetries = 0
 	id, keepers := w.startGang(2, spec)
-	w.until(2, "a checkpoint", func() bool { return len(w.core.gangs.Get(id).Saved()) > 0 })
+	w.until(2, "a checkpoint", func() bool { return len(w.core.gangs.Get(id).SavedCheckpoints()) > 0 })
 
 	large := filledBy(keepers[0])
 	large.Offender = false

@@ -27,7 +27,7 @@
 //   - Package liveness decides when a silent lane is suspect or lost, from its host's heartbeats and its keeper's
 //     stream. Core gives up on a lost lane, which fails its gang's attempt.
 //   - Package rankhealth detects hangs, stragglers and wrong results, from the ranks' step times, checksums and NaN
-//     flags, or from a plain program's output. Package telemetry detects idle GPUs, from utilization samples. Both
+//     flags, or from an ordinary program's output. Package telemetry detects idle GPUs, from utilization samples. Both
 //     only return findings.
 //   - watchdog acts on those findings. It stops an attempt that hangs, sits idle or computes wrong results, and
 //     migrates a gang off a straggler. It reports GPUs with wrong results to package health.

@@ -72,7 +72,7 @@ func (d *drainGuard) holdNodes() {
 		}
 		if node, _, _ := d.nodes.Locate(key); d.nodes.Observe(node).Eligible {
 			h.hasHoldJob = true
-			d.step.Act(msg.HoldNode{Node: node})
+			d.step.AddAction(msg.HoldNode{Node: node})
 		}
 	}
 }

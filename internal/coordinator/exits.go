@@ -56,9 +56,9 @@ func (c *Core) applyExitsOnceAllKnown(run msg.Run) {
 		if l.HeldExit() != nil {
 			return l.Connected() // the keeper's own reports may still be in flight
 		}
-		return g.Unfinished(l) && l.Allocation() != "" && (!l.Connected() || c.nodes.Silent(l.UUIDs()))
+		return g.HasUnfinishedMemberOn(l) && l.Allocation() != "" && (!l.Connected() || c.nodes.Silent(l.UUIDs()))
 	}
-	if c.gangs.Active(run) == nil || !slices.ContainsFunc(g.Lanes(), outcomeUnknown) {
+	if c.gangs.ActiveOfRun(run) == nil || !slices.ContainsFunc(g.Lanes(), outcomeUnknown) {
 		c.applyExits(g)
 	}
 }
@@ -101,10 +101,10 @@ func (c *Core) awaitsRecordedExit(l *lanes.Lane) bool {
 	}
 	g := c.gangs.OfRun(l.Run())
 	givenUp := l.State() == gang.LaneLost || l.State() == gang.LaneClosed
-	if g == nil || g.Spec().Video != "" || !g.Unfinished(l) || givenUp {
+	if g == nil || g.Spec().Video != "" || !g.HasUnfinishedMemberOn(l) || givenUp {
 		return false
 	}
-	outcomeOpen := c.gangs.Active(l.Run()) != nil || g.Restarting() && l.Awaited()
+	outcomeOpen := c.gangs.ActiveOfRun(l.Run()) != nil || g.Restarting() && l.AwaitsReconnect()
 	return outcomeOpen && l.Allocation() != "" && !c.nodes.DriverReachable(l.UUIDs())
 }
 
@@ -138,9 +138,9 @@ func (c *Core) programFailed(l *lanes.Lane, run msg.Run, why string, exitCode in
 	if g == nil {
 		return
 	}
-	c.gangs.ProgramExited(g, l.Member())
+	c.gangs.RecordProgramFailure(g, l.Member())
 	switch {
-	case c.gangs.Active(run) != nil:
+	case c.gangs.ActiveOfRun(run) != nil:
 		c.stopper.Fail(g, failure.RunnerFailed, why, l)
 	case g.CauseGuessed():
 		c.gangs.CorrectCause(g, l, failure.RunnerFailed, why)

@@ -15,13 +15,13 @@ const (
 	maxWhy        = 500              // step
 
 	// checkpoints
-	deleteBackoff   = time.Minute
-	firstPollDelay  = 10 * time.Second
-	longestInterval = 365 * 24 * time.Hour
-	maxRunGrace     = 10 * time.Second
-	maxRunStep      = time.Minute
-	plainInterval   = time.Minute
-	saveBackoff     = 5 * time.Second
+	deleteBackoff    = time.Minute
+	firstPollDelay   = 10 * time.Second
+	longestInterval  = 365 * 24 * time.Hour
+	maxRunGrace      = 10 * time.Second
+	maxRunStep       = time.Minute
+	ordinaryInterval = time.Minute
+	saveBackoff      = 5 * time.Second
 
 	// checks
 	checkSweepEvery = time.Minute

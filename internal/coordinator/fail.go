@@ -18,19 +18,19 @@ import (
 // the processes are gone, because later reports can still correct the cause.
 func (st *stopper) Fail(g *gangs.Gang, kind failure.Kind, why string, culprit *lanes.Lane) {
 	st.gangs.DeductPause(g, culprit != nil)
-	if mayBeSymptom(kind) && st.checkpoints.RestartKilled(g) {
+	if mayBeSymptom(kind) && st.checkpoints.RestartIfKilledBySignal(g) {
 		return
 	}
 	kind, why, culprit = st.rootCause(g, kind, why, culprit)
 	kind, why = st.reclaims.Reclassify(g, kind, why, st.checkpoints.StartupStep(g))
 	next, target := st.queue.Fail(g, kind, why, culprit, st.checkpoints.StartupStep(g))
-	st.probes.AttemptFailed(g)
+	st.probes.HandleAttemptFailure(g)
 	st.stop(g, next, target, why, culprit)
 }
 
 // failLane fails the active attempt in a lane, if there is one.
 func (st *stopper) failLane(l *lanes.Lane, kind failure.Kind, why string) {
-	if g := st.gangs.Active(l.Run()); g != nil {
+	if g := st.gangs.ActiveOfRun(l.Run()); g != nil {
 		st.Fail(g, kind, why, l)
 	}
 }
@@ -38,7 +38,7 @@ func (st *stopper) failLane(l *lanes.Lane, kind failure.Kind, why string) {
 // failOrRefund fails the attempt in a lane for a cause that spends no retry. If a peer's error has already ended the
 // attempt, it corrects the cause and refunds the retry.
 func (st *stopper) failOrRefund(l *lanes.Lane, kind failure.Kind, why string) {
-	if g := st.gangs.OfRun(l.Run()); st.gangs.Active(l.Run()) != nil {
+	if g := st.gangs.OfRun(l.Run()); st.gangs.ActiveOfRun(l.Run()) != nil {
 		st.Fail(g, kind, why, l)
 	} else if g != nil && g.CauseGuessed() {
 		st.gangs.CorrectAndRefund(g, l, kind, why)
@@ -94,13 +94,13 @@ func (st *stopper) blameUnresponsive(g *gangs.Gang, l *lanes.Lane, why string) (
 		kind = failure.GPUFailed
 	}
 	return kind, fmt.Sprintf("GPU %d of member %d on %s has not responded to NVML for %s; %s",
-		l.Unresponsive().Index, l.Member(), st.nodes.Name(l.Node()), st.step.Now().Sub(l.Unresponsive().Since).Round(time.Second), why), l
+		l.UnresponsiveGPU().Index, l.Member(), st.nodes.Name(l.Node()), st.step.Now().Sub(l.UnresponsiveGPU().Since).Round(time.Second), why), l
 }
 
 // blameSwitch returns SwitchFailed if a lane broke while it was switching models, and otherwise kind. Such a failure
 // is not the gang's fault, because the gang has not run anything in the lane.
 func (st *stopper) blameSwitch(g *gangs.Gang, kind failure.Kind, culprit *lanes.Lane) failure.Kind {
-	switching := culprit != nil && (culprit.Switching() || culprit.Switched() && culprit.Awaited()) // a new leader does not know whether the switch has finished until the keeper reconnects
+	switching := culprit != nil && (culprit.SwitchingModel() || culprit.Switched() && culprit.AwaitsReconnect()) // a new leader does not know whether the switch has finished until the keeper reconnects
 	broke := kind == failure.NotReady || kind == failure.RunnerFailed || kind == failure.NodeLost
 	if !switching || !broke || g.State() != gang.Launching || g.BadModel() {
 		return kind
@@ -112,7 +112,7 @@ func (st *stopper) blameSwitch(g *gangs.Gang, kind failure.Kind, culprit *lanes.
 // lossKind classifies the loss of a member. A keeper with a writable volume stops its run if it cannot reach a
 // leader, which counts as LeaderUnavailable.
 func (st *stopper) lossKind(l *lanes.Lane) failure.Kind {
-	disconnected := l.Awaited() || !l.Connected() && st.liveness.InOutage()
+	disconnected := l.AwaitsReconnect() || !l.Connected() && st.liveness.InOutage()
 	if disconnected && st.lanes.Lease(l) > 0 && st.reclaims.TakenNode(gang.Placement{{Node: l.Node()}}) == "" {
 		return failure.LeaderUnavailable
 	}
@@ -130,23 +130,23 @@ func (st *stopper) failNotReady(l *lanes.Lane, why string) {
 
 // failLost ends the attempt of a busy lane that is gone.
 func (st *stopper) failLost(l *lanes.Lane, why string) {
-	g := st.gangs.Active(l.Run())
+	g := st.gangs.ActiveOfRun(l.Run())
 	if g == nil || l.Stage() >= lanes.Done {
 		return
 	}
 	why = st.describeLoss(l, why)
-	if l.Unlisted() {
+	if l.JobUnlisted() {
 		st.endedByNomad(l, why+"; its Nomad job is gone")
 		return
 	}
-	if !st.nodes.Leaving(l.UUIDs()) {
+	if !st.nodes.HasTerminationNotice(l.UUIDs()) {
 		st.Fail(g, st.lossKind(l), why, l)
 		return
 	}
 	// The node was reclaimed before the gang could save. That counts as a preemption, without backoff.
 	st.gangs.RecordAttempt(g, step.Clip(why), l)
-	st.gangs.Preempted(g, scheduler.Stop{Cause: scheduler.Spot}, scheduler.Hard)
-	st.stats.Preempted(g, scheduler.Spot)
+	st.gangs.RecordPreemption(g, scheduler.Stop{Cause: scheduler.Spot}, scheduler.Hard)
+	st.stats.RecordPreemption(g, scheduler.Spot)
 	st.stop(g, gang.Preempting, "", why, l)
 }
 
@@ -154,11 +154,11 @@ func (st *stopper) failLost(l *lanes.Lane, why string) {
 // report a lost peer, so its other ranks just exit with an error, often before the loss is known.
 func (st *stopper) blameLoss(l *lanes.Lane, why string) {
 	g := st.gangs.OfRun(l.Run())
-	if g == nil || !g.IsPlainProgram() || !g.ProgramFailed() || !g.Unfinished(l) || l.State() == gang.LaneClosed {
+	if g == nil || !g.IsOrdinaryProgram() || !g.ProgramFailed() || !g.HasUnfinishedMemberOn(l) || l.State() == gang.LaneClosed {
 		return
 	}
 	st.gangs.CorrectCause(g, l, failure.NodeLost, st.describeLoss(l, why)+"; "+g.Why())
-	st.gangs.Avoid(g, l.Node())
+	st.gangs.AvoidNode(g, l.Node())
 }
 
 // endedByNomad requeues the gang of a lane that Nomad or an operator stopped. That spends no retry,
@@ -170,9 +170,9 @@ func (st *stopper) endedByNomad(l *lanes.Lane, why string) {
 	g := st.gangs.OfRun(l.Run())
 	switch {
 	case g == nil || l.Stage() >= lanes.Done:
-	case st.gangs.Active(l.Run()) != nil && l.State() != gang.LaneClosing:
+	case st.gangs.ActiveOfRun(l.Run()) != nil && l.State() != gang.LaneClosing:
 		st.stop(g, gang.Preempting, "", why, l)
-	case g.CauseGuessed() && l.Purge() == lanes.PurgeNone:
+	case g.CauseGuessed() && l.PurgeState() == lanes.PurgeNone:
 		st.gangs.CorrectAndRefund(g, l, "", why)
 	}
 }
@@ -186,8 +186,8 @@ func (st *stopper) templateRejected(l *lanes.Lane, problem, why string) {
 	if g == nil {
 		return
 	}
-	firstNode, repeated := st.gangs.TemplateRejected(g, l.Node())
-	if !repeated || st.gangs.Active(l.Run()) == nil {
+	firstNode, repeated := st.gangs.RecordTemplateRejection(g, l.Node())
+	if !repeated || st.gangs.ActiveOfRun(l.Run()) == nil {
 		return
 	}
 	rejecters := "two nodes"
@@ -199,7 +199,7 @@ func (st *stopper) templateRejected(l *lanes.Lane, problem, why string) {
 
 // checkpointRejected ends an attempt whose runner rejected its checkpoint, without spending a retry.
 func (st *stopper) checkpointRejected(g *gangs.Gang, l *lanes.Lane, why string) {
-	kind, why := st.checkpoints.Rejected(g, l.Node(), why)
+	kind, why := st.checkpoints.HandleRejection(g, l.Node(), why)
 	if g.CauseGuessed() { // a peer's error has already ended the attempt
 		st.gangs.CorrectAndRefund(g, l, kind, why)
 		return
@@ -229,7 +229,7 @@ func (st *stopper) evacuate(uuids []string, quarantine gang.Quarantine) {
 		if l == nil || l.ID() == quarantine.Lane || l.Run() == (msg.Run{Gang: quarantine.Gang, Attempt: quarantine.Attempt}) {
 			continue
 		}
-		g := st.gangs.Active(l.Run())
+		g := st.gangs.ActiveOfRun(l.Run())
 		if g == nil {
 			continue // an idle lane closes on the next tick
 		}

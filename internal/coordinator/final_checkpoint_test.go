@@ -28,7 +28,7 @@ func TestFinalCheckpoint_IsKeptWithoutAQueueSlot(t *testing.T) {
 	if f := g.FinalCheckpoint(); f == nil || f.Until != 0 {
 		t.Fatalf("got the final checkpoint %+v, want one without a limit", f)
 	}
-	if w.core.gangs.Needed(g) {
+	if w.core.gangs.MustStayInConsul(g) {
 		t.Error("the gang cannot be archived")
 	}
 }

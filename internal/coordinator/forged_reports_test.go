@@ -87,7 +87,7 @@ func forgedReports(keeper msg.Keeper, run msg.Run) []msg.Input {
 		msg.KeeperCommitted{Keeper: keeper, Run: run, Step: 7},
 		msg.KeeperStage{Keeper: keeper, Run: run, Stage: "forged"},
 		msg.KeeperStep{Keeper: keeper, Run: run, N: 9, RankStep: msg.RankStep{I: 9}},
-		msg.KeeperAccepted{Keeper: keeper, Run: run, MasterPort: 1, Mute: true},
+		msg.KeeperAccepted{Keeper: keeper, Run: run, MasterPort: 1, OrdinaryProgram: true},
 		msg.KeeperEnded{Keeper: keeper, Run: run, Outcome: msg.OutcomeSucceeded},
 		msg.KeeperRefused{Keeper: keeper, Run: run},
 	}

@@ -22,7 +22,7 @@ func TestFailedGPU_StopsItsGang(t *testing.T) {
 	w.until(4, "the leader schedules", func() bool { return w.core.step.Deciding() })
 	id := w.submit(checkpointedSpec("production", 16, 8))
 	g := w.core.gangs.Get(id)
-	w.until(4, "a checkpoint", func() bool { return len(g.Saved()) > 0 })
+	w.until(4, "a checkpoint", func() bool { return len(g.SavedCheckpoints()) > 0 })
 	kept, lost := g.Members()[0], g.Members()[1]
 	n := w.nodes[w.nodeIndex(lost.Node)]
 	gpus := n.gpus()
@@ -41,8 +41,8 @@ func TestFailedGPU_StopsItsGang(t *testing.T) {
 	if why := g.Attempts()[0].Why; !strings.Contains(why, "GPU 5 of member 1 on "+w.core.nodes.Name(lost.Node)+" failed: XID 79") {
 		t.Errorf("why = %q", why)
 	}
-	if g.Resumed() == nil || g.Failures() != 1 {
-		t.Errorf("the gang resumes from %+v, failures %d", g.Resumed(), g.Failures())
+	if g.ResumeCheckpoint() == nil || g.Failures() != 1 {
+		t.Errorf("the gang resumes from %+v, failures %d", g.ResumeCheckpoint(), g.Failures())
 	}
 	found := false
 	for _, m := range g.Members() {

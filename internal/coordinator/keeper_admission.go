@@ -13,7 +13,7 @@ import (
 // allocation is stored before the keeper gets the response. A keeper that was admitted before may reconnect.
 func (c *Core) admit(in msg.KeeperAdmit) {
 	if in.Allocation == "" { // in a lane's record, an empty ID means that no keeper was admitted
-		c.step.Act(msg.RefuseLane{To: in.Keeper, Reason: "missing allocation ID"})
+		c.step.AddAction(msg.RefuseLane{To: in.Keeper, Reason: "missing allocation ID"})
 		return
 	}
 	c.raiseEpoch(in)
@@ -25,7 +25,7 @@ func (c *Core) admit(in msg.KeeperAdmit) {
 	if l == nil {
 		return
 	}
-	c.templates.Started(l.Template())
+	c.templates.ClearFault(l.Template())
 	c.applyExitsOnceAllKnown(l.Run()) // apply recorded exits before the keeper repeats its own reports
 	switch {
 	case c.cfg.Fence.Before(in.Term.Fence) && !c.epochRaised:
@@ -40,10 +40,10 @@ func (c *Core) admit(in msg.KeeperAdmit) {
 		c.handleRunMismatch(l, in)
 	case c.launcher.readmitSwitched(l, in):
 	case l.Gang() == "" && l.State() == gang.LaneIdle && in.State == msg.KeeperIdle:
-		c.step.Act(msg.AdmitLane{To: l.Keeper()})
+		c.step.AddAction(msg.AdmitLane{To: l.Keeper()})
 	case l.Yielding():
-		c.step.Act(msg.AdmitLane{To: l.Keeper()})
-		c.step.Act(c.gangs.YieldOrder(l))
+		c.step.AddAction(msg.AdmitLane{To: l.Keeper()})
+		c.step.AddAction(c.gangs.YieldOrder(l))
 	default:
 		c.launcher.admitForGang(l, in)
 	}
@@ -53,7 +53,7 @@ func (c *Core) admit(in msg.KeeperAdmit) {
 // brought back an earlier attempt of the same gang, that earlier attempt is stopped.
 func (c *Core) admitStray(in msg.KeeperAdmit) {
 	c.strays.Admit(in)
-	if g := c.gangs.Get(in.Run.Gang); g != nil && c.gangs.Active(g.Run()) != nil && c.strays.Runs(g) {
+	if g := c.gangs.Get(in.Run.Gang); g != nil && c.gangs.ActiveOfRun(g.Run()) != nil && c.strays.HasOrphanFor(g) {
 		c.stopper.stop(g, gang.Preempting, "", "a later attempt is running, of which Consul has no record", nil)
 	}
 }
@@ -64,9 +64,9 @@ func (c *Core) resumeLane(l *lanes.Lane) {
 	if (!c.strays.Listed() || c.strays.Unreported() != "") && c.step.Now().Sub(c.restoredAt) < lanes.FailoverGrace {
 		return
 	}
-	g := c.gangs.Active(l.Run())
+	g := c.gangs.ActiveOfRun(l.Run())
 	c.step.Log("resuming a paused lane", "lane", l.ID(), "gang", g.ID(), "since", l.PausedAt())
-	c.gangs.Resumed(g, l.PausedAt()) // the order is sent after this write commits, so a deposed leader cannot send it
+	c.gangs.EndPause(g, l.PausedAt()) // the order is sent after this write commits, so a deposed leader cannot send it
 	c.lanes.Resume(l, g.KeeperMaxRun())
 }
 
@@ -84,7 +84,7 @@ func (c *Core) raiseEpoch(in msg.KeeperAdmit) {
 	epoch := max(in.Term.Epoch, c.cfg.Fence.Epoch) + 1
 	c.step.Log("Consul snapshot restore detected: a keeper has seen a later term; raising the epoch and stepping down",
 		"lane", in.Lane, "keeper_term", in.Term, "term", c.cfg.Fence, "epoch", epoch)
-	c.step.Cut()
+	c.step.EndBatch()
 	c.step.Write(gang.Batch{{Key: gang.EpochKey, Value: strconv.AppendUint(nil, epoch, 10)}})
 }
 
@@ -93,15 +93,15 @@ func (c *Core) raiseEpoch(in msg.KeeperAdmit) {
 // Consul.
 func (c *Core) handleRunMismatch(l *lanes.Lane, in msg.KeeperAdmit) {
 	why := fmt.Sprintf("lane %s on %s is running an attempt that does not match its record in Consul", l.ID(), c.nodes.Name(l.Node()))
-	newerThanRecord := in.State == msg.KeeperBusy && l.Purge() == lanes.PurgeNone && !c.strays.Superseded(in.Run)
+	newerThanRecord := in.State == msg.KeeperBusy && l.PurgeState() == lanes.PurgeNone && !c.strays.Superseded(in.Run)
 	c.lanes.Retire(l)
 	if newerThanRecord {
 		c.lanes.SuppressOrders(l)
 	} else {
 		c.step.Log("closing a lane that is running an unexpected gang", "lane", l.ID(), "gang", l.Gang(), "runs", in.Run.Gang, "attempt", in.Run.Attempt)
-		c.step.Act(msg.RefuseLane{To: l.Keeper(), Reason: why})
+		c.step.AddAction(msg.RefuseLane{To: l.Keeper(), Reason: why})
 	}
-	if g := c.gangs.Active(l.Run()); g != nil {
+	if g := c.gangs.ActiveOfRun(l.Run()); g != nil {
 		c.stopper.stop(g, gang.Preempting, "", why, l)
 	} else {
 		c.stopper.endLane(l, why)

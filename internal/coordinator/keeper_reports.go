@@ -36,7 +36,7 @@ func (c *Core) observeKeeper(in msg.KeeperReport) {
 		c.applyExitsOnceAllKnown(l.Run())
 	case msg.KeeperReady:
 		c.lanes.EndLoad(l)
-		c.launcher.laneReady(l)
+		c.launcher.handleLaneReady(l)
 	case msg.KeeperModelReady:
 		c.launcher.modelReady(l, in)
 	case msg.KeeperParking:
@@ -44,7 +44,7 @@ func (c *Core) observeKeeper(in msg.KeeperReport) {
 	case msg.KeeperSwitchFailed:
 		c.launcher.switchFailed(l, in)
 	case msg.KeeperAccepted:
-		c.launcher.startAccepted(l, in)
+		c.launcher.handleStartAccepted(l, in)
 		c.followMemberZero(l)
 	case msg.KeeperRanksDone:
 		c.ranksDone(l, in)
@@ -53,20 +53,20 @@ func (c *Core) observeKeeper(in msg.KeeperReport) {
 	case msg.KeeperStep:
 		c.watchdog.recordSteps(l, in)
 	case msg.KeeperSaved:
-		c.checkpoints.ShardsSaved(l, in)
+		c.checkpoints.HandleShardsSaved(l, in)
 	case msg.KeeperSaveStatus:
 		c.checkpoints.SaveStatus(l, in)
 	case msg.KeeperInterrupted:
-		c.checkpoints.Interrupted(l, in)
+		c.checkpoints.RecordSignalExit(l, in)
 	case msg.KeeperMissed:
 		c.checkpoints.SaveMissed(in)
 	case msg.KeeperCommitted:
-		c.checkpoints.Committed(in)
+		c.checkpoints.HandleCommitResult(in)
 	case msg.KeeperPrefetched:
-		c.launcher.prefetched(l, in)
+		c.launcher.handlePrefetched(l, in)
 	case msg.KeeperCheckpointProgress:
-		c.gangs.Transferring(l, in.Run)
-		c.checkpoints.Progressed(l, in)
+		c.gangs.MarkTransferring(l, in.Run)
+		c.checkpoints.ExtendTransferDeadline(l, in)
 	case msg.KeeperActivity:
 		c.gangs.ObserveActivity(l, in)
 	case msg.KeeperStoreWait:
@@ -94,15 +94,15 @@ func (c *Core) observeKeeper(in msg.KeeperReport) {
 	case msg.KeeperClosed:
 		c.keeperClosed(l, in)
 	default:
-		c.step.Fault("unknown input type %T", in)
+		c.step.ReportInternalError("unknown input type %T", in)
 	}
 }
 
 // resultReported records a member's result. If the attempt is no longer active, the result is kept as partial output.
 func (c *Core) resultReported(l *lanes.Lane, in msg.KeeperResult) {
 	if g := c.gangs.OfRun(in.Run); g != nil && in.Exited && l.Run() == in.Run {
-		c.gangs.MemberExited(g, l.Member(), in)
-	} else if g := c.gangs.Active(in.Run); g != nil {
+		c.gangs.RecordProgramSuccess(g, l.Member(), in)
+	} else if g := c.gangs.ActiveOfRun(in.Run); g != nil {
 		c.gangs.AddResult(g, l.Member(), in)
 	} else if l.Run() == in.Run {
 		c.gangs.KeepAsPartial(in.Run, l.Member(), in.Artifact, in.Warning)
@@ -114,7 +114,7 @@ func (c *Core) storeWaitChanged(l *lanes.Lane, in msg.KeeperStoreWait) {
 	if l.Run() != in.Run {
 		return
 	}
-	g := c.gangs.Active(in.Run)
+	g := c.gangs.ActiveOfRun(in.Run)
 	if g == nil {
 		if l.Yielding() && in.Result && in.Err != "" { // a yield would wait for the blocked upload
 			c.stopper.endLane(l, l.YieldReason())
@@ -123,14 +123,14 @@ func (c *Core) storeWaitChanged(l *lanes.Lane, in msg.KeeperStoreWait) {
 	}
 	if c.lanes.ObserveStoreWait(l, in) {
 		if !in.Locked {
-			c.probes.SuspectStore(l.Node())
+			c.probes.ScheduleStoreCheck(l.Node())
 		}
 		c.step.Log("gang is waiting for the blob store", "gang", g.ID(), "node", c.nodes.Name(l.Node()), "error", step.Elide(in.Err, step.MaxCause))
 	}
-	c.gangs.StoreWaited(g)
+	c.gangs.RecordStoreWait(g)
 	c.gangs.ExtendBarrier(g, c.step.Now().Add(c.cfg.readyTimeout(g)))
 	if g.OnlyUploadsLeft() {
-		c.engine.Ending(g.Run()) // preempting it would discard finished work
+		c.engine.ReportEnding(g.Run()) // preempting it would discard finished work
 	}
 	c.step.Notify(g.ID())
 }
@@ -141,7 +141,7 @@ func (c *Core) runEnded(l *lanes.Lane, in msg.KeeperEnded) {
 		return
 	}
 	if in.Uploading {
-		c.pools.OutputSpooled(l)
+		c.pools.HandleOutputSpooled(l)
 	}
 	if in.Uploading && in.Outcome != msg.OutcomeSucceeded {
 		c.gangs.ExpectPartial(in.Run, l.Member())
@@ -153,7 +153,7 @@ func (c *Core) runEnded(l *lanes.Lane, in msg.KeeperEnded) {
 	}
 	where := fmt.Sprintf("member %d on %s", l.Member(), c.nodes.Name(l.Node()))
 	if in.Outcome == msg.OutcomeYielded || l.Yielding() && in.Outcome == msg.OutcomeSucceeded {
-		if g := c.gangs.Active(in.Run); g != nil { // the restore of a Consul snapshot has erased the stop request
+		if g := c.gangs.ActiveOfRun(in.Run); g != nil { // the restore of a Consul snapshot has erased the stop request
 			c.stopper.stop(g, gang.Preempting, "", where+" left the run, but Consul has no record of a stop request", l)
 		}
 		if l.Run() == in.Run {
@@ -166,12 +166,12 @@ func (c *Core) runEnded(l *lanes.Lane, in msg.KeeperEnded) {
 		c.stopper.endedByNomad(l, fmt.Sprintf("%s was stopped through Nomad (job stop, drain or missed heartbeat): %s", where, in.Message))
 		return
 	}
-	switch g := c.gangs.Active(in.Run); {
+	switch g := c.gangs.ActiveOfRun(in.Run); {
 	case g == nil:
-	case in.Outcome == msg.OutcomeSucceeded && l.Stage() < lanes.Accepted:
+	case in.Outcome == msg.OutcomeSucceeded && l.Stage() < lanes.RunAccepted:
 		c.stopper.Fail(g, failure.RunnerFailed, where+" reported success for a run that it never started", l)
 	case in.Outcome == msg.OutcomeSucceeded:
-		c.lanes.Succeeded(l)
+		c.lanes.MarkSucceeded(l)
 		c.stopper.finish(g)
 		c.freeFinishedMember(g, l)
 	case in.Outcome == msg.OutcomeLeaseExpired:
@@ -192,11 +192,11 @@ func (c *Core) freeFinishedMember(g *gangs.Gang, l *lanes.Lane) {
 	if g.Spec().LoadTogether {
 		return // another gang that took only this lane would unload the model from all the lanes
 	}
-	if g.IsPlainProgram() || l.Resets() {
+	if g.IsOrdinaryProgram() || l.ResetsBetweenGangs() {
 		return // the gang's other members may run for days, and must remain preemptible
 	}
 	if g.State() == gang.Running && c.lanes.Reusable(l) {
-		c.engine.Ending(g.Run()) // the gang's other GPUs will soon be free too
+		c.engine.ReportEnding(g.Run()) // the gang's other GPUs will soon be free too
 		c.stopper.laneVacated(l)
 	}
 }
@@ -208,7 +208,7 @@ func (c *Core) orderRefused(l *lanes.Lane, in msg.KeeperRefused) {
 	case l.Yielding() && l.Run() == in.Run:
 		c.stopper.laneVacated(l)
 	case l.State() == gang.LaneClosing && l.Run() == in.Run:
-		c.step.Act(msg.CloseLane{To: l.Keeper(), Reason: l.Why()})
+		c.step.AddAction(msg.CloseLane{To: l.Keeper(), Reason: l.Why()})
 	default:
 		c.step.Log("keeper rejected an order", "lane", in.Lane, "gang", in.Run.Gang, "attempt", in.Run.Attempt, "reason", in.Reason)
 	}
@@ -229,7 +229,7 @@ func (c *Core) published(in msg.Published) {
 	default:
 		if errors.Is(in.Err, msg.ErrResultMissing) && !g.Publication().Missing {
 			for _, m := range g.Members() { // one of the nodes may have lost its mount
-				c.probes.SuspectStore(m.Node)
+				c.probes.ScheduleStoreCheck(m.Node)
 			}
 		}
 		c.results.RetryLater(g, in.Err)
@@ -277,21 +277,21 @@ func (c *Core) runnerError(l *lanes.Lane, in msg.KeeperError) {
 	}
 	why := fmt.Sprintf("rank %d: %s: %s", in.Rank, in.Class, in.Message)
 	g := c.gangs.OfRun(in.Run)
-	if g == nil || c.gangs.Active(in.Run) == nil && !g.CauseGuessed() {
+	if g == nil || c.gangs.ActiveOfRun(in.Run) == nil && !g.CauseGuessed() {
 		return
 	}
 	if kind, _, _ := c.disks.Explain(g); (kind != "" || g.JustResumed(c.step.Now())) && !in.Refusal {
 		in.Retryable = true // runners report ENOSPC and timeouts like any uncaught exception
 	}
 	switch {
-	case in.Class == msg.ClassBadCheckpoint && g.Resumed() != nil:
+	case in.Class == msg.ClassBadCheckpoint && g.ResumeCheckpoint() != nil:
 		c.stopper.checkpointRejected(g, l, why)
 	case in.Class == msg.ClassCorrupt || in.Class == msg.ClassDisputed || in.Class == msg.ClassNotFinite:
 		c.watchdog.wrongResult(g, l, in, why)
 	case in.Class == msg.ClassPeerLost && g.CauseGuessed():
 	case in.Class == msg.ClassPeerLost:
 		c.stopper.Fail(g, failure.RanksStalled, why, l)
-		c.gangs.PeerLost(g)
+		c.gangs.MarkPeerLost(g)
 	case !in.Retryable:
 		if g.CauseGuessed() {
 			c.gangs.CorrectAndRefund(g, l, failure.Fatal, why)
@@ -313,9 +313,9 @@ func (c *Core) rankExited(l *lanes.Lane, in msg.KeeperRankExit) {
 		return
 	}
 	why := fmt.Sprintf("rank %d on %s exited unexpectedly: %s", in.Rank, c.nodes.Name(l.Node()), in.Message)
-	if g := c.gangs.OfRun(in.Run); g != nil && g.IsPlainProgram() {
+	if g := c.gangs.OfRun(in.Run); g != nil && g.IsOrdinaryProgram() {
 		c.programFailed(l, in.Run, why, in.ExitCode)
-	} else if g := c.gangs.Active(in.Run); g != nil {
+	} else if g := c.gangs.ActiveOfRun(in.Run); g != nil {
 		c.stopper.Fail(g, failure.RunnerFailed, why, l)
 		c.gangs.RecordExit(g, in.ExitCode)
 	} else if g := c.gangs.OfRun(in.Run); g != nil && g.CauseGuessed() {
@@ -349,7 +349,7 @@ func (c *Core) mountHung(l *lanes.Lane, in msg.KeeperError) {
 func (c *Core) weightsUnusable(l *lanes.Lane, message string) {
 	c.lanes.Retire(l)
 	for digest := range strings.SplitSeq(l.Pins(), "+") {
-		c.caches.Tree().Suspect(c.step.Now(), l.Node(), digest)
+		c.caches.Tree().RequestReverify(c.step.Now(), l.Node(), digest)
 	}
 	why := fmt.Sprintf("node %s: %s", c.nodes.Name(l.Node()), message)
 	if c.gangs.OfRun(l.Run()) == nil {

@@ -176,7 +176,7 @@ func (w *world) startRun(k *simKeeper, a msg.StartRun) {
 		k.state = msg.KeeperClosing
 		return
 	}
-	accepted := msg.KeeperAccepted{Keeper: k.id(), Run: a.Run, MasterPort: 20000 + a.FirstRank, Mute: w.noProtocol}
+	accepted := msg.KeeperAccepted{Keeper: k.id(), Run: a.Run, MasterPort: 20000 + a.FirstRank, OrdinaryProgram: w.noProtocol}
 	k.replay = append(k.replay, accepted)
 	w.post(string(k.lane), accepted)
 }

@@ -26,7 +26,7 @@ func (c *Core) listLaneJobs(jobs []msg.LaneJob, listedAt time.Time) {
 			c.strays.Observe(j)
 			continue
 		}
-		if l.Purge() == lanes.PurgeDone {
+		if l.PurgeState() == lanes.PurgeDone {
 			c.lanes.PurgeAgain(l)
 		}
 		c.laneJobChanged(j)
@@ -35,9 +35,9 @@ func (c *Core) listLaneJobs(jobs []msg.LaneJob, listedAt time.Time) {
 	for _, l := range c.lanes.All() {
 		switch {
 		case listed[l.ID()] || l.Stage() < lanes.Dispatched || listedAt.Sub(l.OpenedAt()) <= blockedLaneTimeout:
-		case l.Inherited() && l.PlacedAllocation() == "" && l.Allocation() != "" && c.gangs.Active(l.Run()) != nil:
+		case l.Inherited() && l.PlacedAllocation() == "" && l.Allocation() != "" && c.gangs.ActiveOfRun(l.Run()) != nil:
 			// This agent may be configured with the wrong Nomad namespace. If the job is really gone, Nomad stops the keeper.
-			c.lanes.JobUnlisted(l)
+			c.lanes.MarkJobUnlisted(l)
 		default:
 			c.laneJobGone(l)
 		}
@@ -85,12 +85,12 @@ func (c *Core) laneJobChanged(j msg.LaneJob) {
 
 // laneJobEnded handles the end of a lane's allocation.
 func (c *Core) laneJobEnded(l *lanes.Lane, j msg.LaneJob) {
-	c.lanes.AllocationEnded(l)
+	c.lanes.MarkAllocationEnded(l)
 	why := fmt.Sprintf("allocation on %s ended: %s", c.nodes.Name(l.Node()), j.Message)
 	if j.Invalid {
 		c.stopper.templateRejected(l, "rejected its config", why)
 	}
-	switch g := c.gangs.Active(l.Run()); {
+	switch g := c.gangs.ActiveOfRun(l.Run()); {
 	case l.State() == gang.LaneClosed:
 		c.stopper.release(l)
 		return
@@ -98,7 +98,7 @@ func (c *Core) laneJobEnded(l *lanes.Lane, j msg.LaneJob) {
 		c.stopper.Fail(g, failure.NodeFull, why, l)
 	case j.Stopped:
 		c.stopper.endedByNomad(l, why)
-	case !j.Failed && !j.Lost && l.State() == gang.LaneBusy && l.Awaited():
+	case !j.Failed && !j.Lost && l.State() == gang.LaneBusy && l.AwaitsReconnect():
 		// A busy lane exits with 0 only if it was stopped, for example by a shutdown that was not reported to any leader.
 		c.stopper.endedByNomad(l, why)
 	case j.Lost && g != nil:
@@ -108,12 +108,12 @@ func (c *Core) laneJobEnded(l *lanes.Lane, j msg.LaneJob) {
 		c.stopper.Fail(g, failure.LeaderUnavailable, "leader failover before the lane was admitted: "+why, l)
 	case l.State() == gang.LaneOpening || l.State() == gang.LaneIdle:
 		c.stopper.failNotReady(l, why)
-	case g == nil && !l.Connected() && !l.Awaited(): // its keeper died without a last report
+	case g == nil && !l.Connected() && !l.AwaitsReconnect(): // its keeper died without a last report
 		c.stopper.blameLoss(l, why)
 	default:
 		c.stopper.failLost(l, why)
 	}
-	c.pools.LaneInterrupted(l)
+	c.pools.HandleLaneInterrupted(l)
 	c.stopper.awaitLostWriter(l) // Nomad does not wait for processes that hang in a write
 	c.stopper.laneClosed(l)
 }
@@ -127,7 +127,7 @@ func (c *Core) laneJobGone(l *lanes.Lane) {
 		c.stopper.closeIdle(l, why) // Nomad may give its GPUs to other jobs
 		return
 	}
-	c.pools.LaneInterrupted(l)
+	c.pools.HandleLaneInterrupted(l)
 	c.stopper.endedByNomad(l, fmt.Sprintf("member %d on %s was stopped through Nomad: %s", l.Member(), c.nodes.Name(l.Node()), why))
 	if l.Allocation() == "" {
 		c.stopper.laneClosed(l)
@@ -140,7 +140,7 @@ func (c *Core) laneOpened(in msg.LaneOpened) {
 		return
 	}
 	if in.Err == nil {
-		c.lanes.Opened(l, in.Version)
+		c.lanes.MarkOpened(l, in.Version)
 		return
 	}
 	if errors.Is(in.Err, msg.ErrTemplateDenied) {
@@ -176,10 +176,10 @@ func (c *Core) closeIdleOnNode(l *lanes.Lane) {
 func (c *Core) lanePurged(in msg.LanePurged) {
 	l := c.lanes.Get(in.Lane)
 	if l == nil {
-		c.strays.Purged(in)
+		c.strays.HandlePurgeResult(in)
 		return
 	}
-	c.lanes.Purged(l, in.Err)
+	c.lanes.HandlePurgeResult(l, in.Err)
 	if in.Err == nil {
 		c.stopper.release(l)
 	}
@@ -191,14 +191,14 @@ func (c *Core) preemptedByNomad(l *lanes.Lane, message string) {
 	g := c.gangs.OfRun(l.Run())
 	why := fmt.Sprintf("member %d on %s was preempted by Nomad: %s", l.Member(), c.nodes.Name(l.Node()), message)
 	switch {
-	case g == nil || l.Stage() >= lanes.Done || !c.lanes.Preempted(l):
-	case c.gangs.Active(l.Run()) != nil:
-		c.gangs.Avoid(g, l.Node())
+	case g == nil || l.Stage() >= lanes.Done || !c.lanes.MarkPreempted(l):
+	case c.gangs.ActiveOfRun(l.Run()) != nil:
+		c.gangs.AvoidNode(g, l.Node())
 		c.gangs.BackOff(g, c.step.Now().Add(gang.Backoff(2)))
 		c.stopper.stop(g, gang.Preempting, "", why, l)
 	case g.State() == gang.Preempting: // its keeper reported the stop first
 		c.gangs.BackOff(g, c.step.Now().Add(gang.Backoff(2)))
 		c.gangs.CorrectCause(g, l, "", why)
-		c.gangs.Avoid(g, l.Node())
+		c.gangs.AvoidNode(g, l.Node())
 	}
 }

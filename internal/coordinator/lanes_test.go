@@ -137,11 +137,11 @@ func TestLateOpen_OfLostLaneIsPurged(t *testing.T) {
 		l := w.core.lanes.Get(keepers[0].lane)
 		w.core.stopper.loseLane(l, "its node is down")
 		w.send(msg.LanePurged{Lane: l.ID()})
-		if l.State() != gang.LaneLost || l.Purge() != lanes.PurgeDone {
-			t.Fatalf("the lane is %s with purge state %d, want lost and purged", l.State(), l.Purge())
+		if l.State() != gang.LaneLost || l.PurgeState() != lanes.PurgeDone {
+			t.Fatalf("the lane is %s with purge state %d, want lost and purged", l.State(), l.PurgeState())
 		}
 		w.send(report(msg.LaneJob{Job: l.Job(), Lane: l.ID(), Allocation: "late"}))
-		if l.Purge() != lanes.PurgeInFlight {
+		if l.PurgeState() != lanes.PurgeInFlight {
 			t.Errorf("%s reports a job that was opened late, and it is not purged", name)
 		}
 	}

@@ -33,8 +33,8 @@ func TestMaxRun_LetsAPreemptedGangFinishItsSave(t *testing.T) {
 	w.reportStatus(0, msg.KeeperSaveStatus{Written: true})
 	w.reportStatus(1, msg.KeeperSaveStatus{})
 	w.until(2, "failure", func() bool { return g.State() == gang.Failed })
-	if len(g.Saved()) != 1 {
-		t.Errorf("checkpoints: %v", g.Saved())
+	if len(g.SavedCheckpoints()) != 1 {
+		t.Errorf("checkpoints: %v", g.SavedCheckpoints())
 	}
 }
 
@@ -53,7 +53,7 @@ func TestSaveAtMaxRun_DoesNotDelayAPreemptor(t *testing.T) {
 	w.tickFor(9 * time.Second)
 	w.wantRunning(g.ID())
 	w.tickFor(time.Second)
-	if g.Target() != gang.Failed || !mentions(g.Why(), "max_run") {
+	if g.TargetState() != gang.Failed || !mentions(g.Why(), "max_run") {
 		t.Errorf("at the preemptor's deadline the gang is %s: %s", g.State(), g.Why())
 	}
 }
@@ -65,7 +65,7 @@ func TestMaxRun_AllowsForAMeasuredSave(t *testing.T) {
 		w.until(2, "max_run", func() bool { return w.order.Urgent })
 		w.saveAfter(takes)
 		if g := w.currentGang(); (g.NewestCheckpoint().Step == w.order.Step) != saved || mentions(g.CheckpointError(), "checkpoint.cost") == saved {
-			t.Errorf("after a save of %v it has %v: %s", takes, g.Saved(), g.CheckpointError())
+			t.Errorf("after a save of %v it has %v: %s", takes, g.SavedCheckpoints(), g.CheckpointError())
 		}
 	}
 }

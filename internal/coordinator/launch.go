@@ -48,7 +48,7 @@ type launcher struct {
 func (ln *launcher) launch(d scheduler.Start) {
 	g := ln.gangs.Get(d.ID)
 	if g == nil || d.Attempt != g.Attempt()+1 {
-		ln.step.Fault("launch gang %s, attempt %d: unexpected start decision", d.ID, d.Attempt)
+		ln.step.ReportInternalError("launch gang %s, attempt %d: unexpected start decision", d.ID, d.Attempt)
 		return
 	}
 	idle := ln.lanes.FindIdle(g, d.Placement)
@@ -61,8 +61,8 @@ func (ln *launcher) launch(d scheduler.Start) {
 			return l
 		}
 		ln.lanes.Reuse(l, g, member)
-		if l.Switching() {
-			ln.orderSwitch(g, l, l.Ranking(d, member))
+		if l.SwitchingModel() {
+			ln.orderSwitch(g, l, l.ModelRanking(d, member))
 		}
 		return l
 	}
@@ -73,23 +73,23 @@ func (ln *launcher) launch(d scheduler.Start) {
 		ln.lanes.LoadTogether(g.Lanes())
 	}
 	for member, l := range g.Lanes() {
-		if l.Reused() && l.Resets() {
-			ln.step.Act(msg.AdmitLane{To: l.Keeper(), OpenedFor: new(g.MemberRun(l, member))})
+		if l.Reused() && l.ResetsBetweenGangs() {
+			ln.step.AddAction(msg.AdmitLane{To: l.Keeper(), OpenedFor: new(g.MemberRun(l, member))})
 		}
 	}
-	ln.gangs.AwaitMembers(g, ln.cfg.readyTimeout(g))
-	ln.gangs.LaunchedWith(g, ln.templates.Version(g.Template()))
-	ln.checkpoints.Launched(g)
-	ln.stats.Launched(g)
-	ln.probes.Started(g)
+	ln.gangs.RestartBarrierTimeout(g, ln.cfg.readyTimeout(g))
+	ln.gangs.RecordTemplateVersion(g, ln.templates.Version(g.Template()))
+	ln.checkpoints.ResetForAttempt(g)
+	ln.stats.RecordLaunch(g)
+	ln.probes.RecordLaunch(g)
 	ln.startMembers(g)
 }
 
-// startCheck launches a required check on GPUs that the engine considers unhealthy.
-func (ln *launcher) startCheck(g *gangs.Gang, place gang.Placement) {
+// launchRequiredCheck launches a required check on GPUs that the engine considers unhealthy.
+func (ln *launcher) launchRequiredCheck(g *gangs.Gang, place gang.Placement) {
 	ln.queue.Dequeue(g)
 	if err := ln.engine.Send(scheduler.Adopt{Gang: ln.demand.ForEngine(g), Placement: place, Held: []int{0}, Began: ln.step.Now()}); err != nil {
-		ln.step.Fault("place required check %s: %w", g.ID(), err)
+		ln.step.ReportInternalError("place required check %s: %w", g.ID(), err)
 		ln.stopper.endQueued(g, gang.Failed, err.Error())
 		return
 	}
@@ -98,7 +98,7 @@ func (ln *launcher) startCheck(g *gangs.Gang, place gang.Placement) {
 
 // admitForGang admits the keeper of a lane that has a gang, and continues the attempt.
 func (ln *launcher) admitForGang(l *lanes.Lane, in msg.KeeperAdmit) {
-	g := ln.gangs.Active(l.Run())
+	g := ln.gangs.ActiveOfRun(l.Run())
 	if g == nil || l.State() == gang.LaneClosing {
 		ln.stopper.endLane(l, "gang was stopped")
 		return
@@ -106,26 +106,26 @@ func (ln *launcher) admitForGang(l *lanes.Lane, in msg.KeeperAdmit) {
 	if in.State == msg.KeeperIdle && ln.requeueIfPartlyRun(g) {
 		return
 	}
-	if in.State != msg.KeeperBusy && in.Run != g.Run() && ln.lanes.TooOldFor(l, g.ID()) {
+	if in.State != msg.KeeperBusy && in.Run != g.Run() && ln.lanes.KeeperTooOldFor(l, g.ID()) {
 		ln.rejectOutdatedKeeper(g, l)
 		return
 	}
 	switch {
-	case in.State == msg.KeeperNew || in.State == msg.KeeperIdle && l.Resets(): // the idle keeper of a lane that resets between gangs may have missed its admission
+	case in.State == msg.KeeperNew || in.State == msg.KeeperIdle && l.ResetsBetweenGangs(): // the idle keeper of a lane that resets between gangs may have missed its admission
 		ln.admitToLoad(g, l)
 	case in.State == msg.KeeperBusy:
-		ln.step.Act(msg.AdmitLane{To: l.Keeper(), MaxRun: g.KeeperMaxRun()}) // the keeper may have missed an update of max_run
+		ln.step.AddAction(msg.AdmitLane{To: l.Keeper(), MaxRun: g.KeeperMaxRun()}) // the keeper may have missed an update of max_run
 	default:
-		ln.step.Act(msg.AdmitLane{To: l.Keeper()})
+		ln.step.AddAction(msg.AdmitLane{To: l.Keeper()})
 	}
 	if l.Member() == 0 {
 		ln.admitWaiting(g)
 	}
 	switch in.State {
 	case msg.KeeperIdle:
-		ln.lanes.ReturnedIdle(l)
-		if vacant := l.Resets() && in.Run.Gang != "" && in.Run != g.Run(); !vacant {
-			ln.laneReady(l)
+		ln.lanes.HandleIdleReconnect(l)
+		if awaitsNewRun := l.ResetsBetweenGangs() && in.Run.Gang != "" && in.Run != g.Run(); !awaitsNewRun {
+			ln.handleLaneReady(l)
 		}
 	case msg.KeeperBusy:
 		ln.checkpoints.ResendSave(g, l)
@@ -135,12 +135,12 @@ func (ln *launcher) admitForGang(l *lanes.Lane, in msg.KeeperAdmit) {
 // admitToLoad lets a keeper start its runner, unless the keeper has to wait for member 0's keeper to connect.
 func (ln *launcher) admitToLoad(g *gangs.Gang, l *lanes.Lane) {
 	openedFor := g.MemberRun(l, l.Member())
-	if !ln.lanes.SetRendezvous(l, &openedFor) {
+	if !ln.lanes.TryFillRendezvous(l, &openedFor) {
 		return
 	}
 	ln.lanes.BeginLoad(l, g.Spec())
 	openedFor.ParkBytes = l.ParkBytes()
-	ln.step.Act(msg.AdmitLane{To: l.Keeper(), OpenedFor: &openedFor})
+	ln.step.AddAction(msg.AdmitLane{To: l.Keeper(), OpenedFor: &openedFor})
 }
 
 // admitWaiting admits the keepers that connected before member 0's keeper.
@@ -152,13 +152,13 @@ func (ln *launcher) admitWaiting(g *gangs.Gang) {
 	}
 }
 
-// laneReady handles a lane whose ranks have all started.
-func (ln *launcher) laneReady(l *lanes.Lane) {
+// handleLaneReady handles a lane whose ranks have all started.
+func (ln *launcher) handleLaneReady(l *lanes.Lane) {
 	g := ln.gangs.OfRun(l.Run())
 	if g == nil || g.State() != gang.Launching {
 		return
 	}
-	if ln.lanes.Ready(l) {
+	if ln.lanes.MarkReady(l) {
 		ln.startMembers(g)
 	}
 }
@@ -179,7 +179,7 @@ func (ln *launcher) startMembers(g *gangs.Gang) {
 	if !ln.checkResumePoint(g) {
 		return
 	}
-	ln.gangs.MembersReady(g)
+	ln.gangs.MarkMembersReady(g)
 	if g.Spec().Warmup {
 		ln.finishWarmup(g)
 		return
@@ -188,26 +188,26 @@ func (ln *launcher) startMembers(g *gangs.Gang) {
 		ln.stopper.Fail(g, failure.Fatal, err.Error(), nil)
 		return
 	}
-	if !ln.prefetchAll(g) {
+	if !ln.ensurePrefetched(g) {
 		return
 	}
-	if g.Lanes()[0].Stage() < lanes.Accepted {
-		ln.startMember(g, 0)
+	if g.Lanes()[0].Stage() < lanes.RunAccepted {
+		ln.sendRunOrder(g, 0)
 		return
 	}
 	for member, l := range g.Lanes() {
-		if l.Stage() < lanes.Accepted {
-			ln.startMember(g, member)
+		if l.Stage() < lanes.RunAccepted {
+			ln.sendRunOrder(g, member)
 		}
 	}
 }
 
-func (ln *launcher) startMember(g *gangs.Gang, member int) {
+func (ln *launcher) sendRunOrder(g *gangs.Gang, member int) {
 	l := g.Lanes()[member]
 	order := g.MemberRun(l, member)
 	order.Params = g.Spec().Params
 	order.Inputs = g.Spec().Inputs
-	order.Resume = g.Resumed()
+	order.Resume = g.ResumeCheckpoint()
 	order.MaxRun = g.RunTimeLeft()
 	order.Pipeline = ln.gangs.PipelineRun(g)
 	order.Checkpoint = g.Spec().CheckpointOptions()
@@ -225,29 +225,29 @@ func (ln *launcher) startMember(g *gangs.Gang, member int) {
 	ln.lanes.Start(l, g.Lanes()[0], order)
 }
 
-// startAccepted handles a keeper's acknowledgement of the start order.
-func (ln *launcher) startAccepted(l *lanes.Lane, in msg.KeeperAccepted) {
+// handleStartAccepted handles a keeper's acknowledgement of the start order.
+func (ln *launcher) handleStartAccepted(l *lanes.Lane, in msg.KeeperAccepted) {
 	g := ln.gangs.OfRun(in.Run)
-	if g != nil && in.Mute {
-		ln.checkpoints.RunsPlainProgram(g)
-		ln.lanes.RunsPlainProgram(l, in.KillGrace)
+	if g != nil && in.OrdinaryProgram {
+		ln.checkpoints.MarkOrdinaryProgram(g)
+		ln.lanes.SetKillGrace(l, in.KillGrace)
 	}
-	if g == nil || l.Stage() >= lanes.Accepted || g.State() != gang.Launching || l.Run() != in.Run {
+	if g == nil || l.Stage() >= lanes.RunAccepted || g.State() != gang.Launching || l.Run() != in.Run {
 		return
 	}
-	load := ln.lanes.Accepted(l, in)
-	if l.Together().Member == 0 { // with load_together, the other members may be ready before the shared model is loaded
-		ln.estimator.Loaded(g, load)
+	loadTime := ln.lanes.MarkAccepted(l, in)
+	if l.LoadGroup().Member == 0 { // with load_together, the other members may be ready before the shared model is loaded
+		ln.estimator.RecordLoadTime(g, loadTime)
 	}
 	if l.Member() == 0 {
 		ln.startMembers(g)
 	}
-	if allReached(g, lanes.Accepted) && ln.gangs.Start(g) {
-		if g.IsPlainProgram() && ln.gangs.ClaimFirstStep(g) {
-			ln.stats.Stepped(g) // a plain program reports no steps
+	if allReached(g, lanes.RunAccepted) && ln.gangs.Start(g) {
+		if g.IsOrdinaryProgram() && ln.gangs.ClaimFirstStep(g) {
+			ln.stats.RecordFirstStep(g) // an ordinary program reports no steps
 		}
 		ln.engine.Report(scheduler.Began{ID: g.ID(), Attempt: g.Attempt()}, "report gang start to scheduler")
-		ln.checkpoints.Report(g)
+		ln.checkpoints.ReportToEngine(g)
 	}
 }
 
@@ -257,7 +257,7 @@ func (ln *launcher) finishWarmup(g *gangs.Gang) {
 		return
 	}
 	for _, l := range g.Lanes() {
-		ln.lanes.Succeeded(l)
+		ln.lanes.MarkSucceeded(l)
 	}
 	ln.stopper.finish(g)
 }
@@ -267,7 +267,7 @@ func (ln *launcher) finishWarmup(g *gangs.Gang) {
 // forever.
 func (ln *launcher) requeueIfPartlyRun(g *gangs.Gang) bool {
 	alreadyRan := func(l *lanes.Lane) bool { return l.LastRun() == g.Run() }
-	yetToRun := func(l *lanes.Lane) bool { return l.Connected() && l.Stage() < lanes.Accepted && !alreadyRan(l) }
+	yetToRun := func(l *lanes.Lane) bool { return l.Connected() && l.Stage() < lanes.RunAccepted && !alreadyRan(l) }
 	if g.State() != gang.Launching || !slices.ContainsFunc(g.Lanes(), alreadyRan) || !slices.ContainsFunc(g.Lanes(), yetToRun) {
 		return false
 	}
@@ -282,7 +282,7 @@ func (ln *launcher) checkResumePoint(g *gangs.Gang) bool {
 		return false
 	}
 	if g.ResumeFrom() != "" && g.NewestCheckpoint() == nil {
-		ln.stopper.Fail(g, failure.Fatal, cmp.Or(g.CheckpointError(), "no usable checkpoint is left, and "+checkpoints.NoFreshStart), nil)
+		ln.stopper.Fail(g, failure.Fatal, cmp.Or(g.CheckpointError(), "no usable checkpoint is left, and "+checkpoints.NoFreshStartReason), nil)
 		return false
 	}
 	return true
@@ -297,23 +297,23 @@ func (ln *launcher) continueStart(g *gangs.Gang) {
 	ln.startMembers(g)
 }
 
-// prefetchAll orders all members to download the checkpoint and inputs concurrently, so that no rank waits for a
+// ensurePrefetched orders all members to download the checkpoint and inputs concurrently, so that no rank waits for a
 // peer's download during its rendezvous. It reports whether the members can start.
-func (ln *launcher) prefetchAll(g *gangs.Gang) bool {
-	if g.Resumed() == nil && !g.Spec().TakesOutputs() {
+func (ln *launcher) ensurePrefetched(g *gangs.Gang) bool {
+	if g.ResumeCheckpoint() == nil && !g.Spec().TakesOutputs() {
 		return true
 	}
 	for member, l := range g.Lanes() {
 		if ln.lanes.BeginPrefetch(l, g.Run()) {
-			ln.gangs.AwaitMembers(g, g.Spec().StallTimeout())
-			ln.startMember(g, member)
+			ln.gangs.RestartBarrierTimeout(g, g.Spec().StallTimeout())
+			ln.sendRunOrder(g, member)
 		}
 	}
 	return !slices.ContainsFunc(g.Lanes(), (*lanes.Lane).Prefetching)
 }
 
-func (ln *launcher) prefetched(l *lanes.Lane, in msg.KeeperPrefetched) {
-	g := ln.gangs.Active(in.Run)
+func (ln *launcher) handlePrefetched(l *lanes.Lane, in msg.KeeperPrefetched) {
+	g := ln.gangs.ActiveOfRun(in.Run)
 	if g == nil || l.Run() != in.Run || !l.Prefetching() {
 		return
 	}
@@ -321,43 +321,43 @@ func (ln *launcher) prefetched(l *lanes.Lane, in msg.KeeperPrefetched) {
 	switch {
 	case in.Err == "":
 		ln.lanes.EndPrefetch(l)
-		ln.gangs.AwaitMembers(g, g.Spec().StallTimeout())
+		ln.gangs.RestartBarrierTimeout(g, g.Spec().StallTimeout())
 		if !slices.ContainsFunc(g.Lanes(), (*lanes.Lane).Prefetching) {
-			ln.gangs.AwaitMembers(g, ln.cfg.readyTimeout(g))
+			ln.gangs.RestartBarrierTimeout(g, ln.cfg.readyTimeout(g))
 			ln.startMembers(g)
 		}
 	case in.BadInput:
 		ln.stopper.Fail(g, failure.Fatal, why, l)
-	case (in.Damaged || in.Unusable) && g.ResumesLocally():
-		ln.gangs.AwaitUpload(g)
+	case (in.CheckpointDamaged || in.CheckpointUnusable) && g.ResumesLocally():
+		ln.gangs.RequireUpload(g)
 		ln.stopper.stop(g, gang.Preempting, "", "its last save is no longer whole on its nodes, so it waits for the upload", l)
-	case in.Damaged && g.Resumed() != nil:
-		ln.probes.SuspectStore(l.Node())
-		ln.stopper.Fail(g, failure.CheckpointUnreadable, ln.checkpoints.DamageReported(g, why), l)
-	case in.Unusable && g.Resumed() != nil:
+	case in.CheckpointDamaged && g.ResumeCheckpoint() != nil:
+		ln.probes.ScheduleStoreCheck(l.Node())
+		ln.stopper.Fail(g, failure.CheckpointUnreadable, ln.checkpoints.HandleDamageReport(g, why), l)
+	case in.CheckpointUnusable && g.ResumeCheckpoint() != nil:
 		ln.stopper.checkpointRejected(g, l, why)
 	default:
-		ln.stopper.Fail(g, failure.NotReady, ln.downloadError(g, "failed: %s", why), l)
+		ln.stopper.Fail(g, failure.NotReady, ln.recordDownloadError(g, "failed: %s", why), l)
 	}
 }
 
-// prefetchStalled ends an attempt whose downloads have stopped making progress. The gang avoids the stalled node only
+// handlePrefetchStall ends an attempt whose downloads have stopped making progress. The gang avoids the stalled node only
 // if another member has finished its download, which shows that the blob store works.
-func (ln *launcher) prefetchStalled(g *gangs.Gang) {
+func (ln *launcher) handlePrefetchStall(g *gangs.Gang) {
 	l := g.Lanes()[slices.IndexFunc(g.Lanes(), (*lanes.Lane).Prefetching)]
-	if slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool { return l.Prefetch() == lanes.PrefetchDone }) {
-		ln.gangs.Avoid(g, l.Node())
+	if slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool { return l.PrefetchState() == lanes.PrefetchDone }) {
+		ln.gangs.AvoidNode(g, l.Node())
 	}
-	ln.stopper.Fail(g, failure.RanksStalled, ln.downloadError(g, "on %s made no progress for %s (stall_timeout)", ln.nodes.Name(l.Node()), g.Spec().StallTimeout()), l)
+	ln.stopper.Fail(g, failure.RanksStalled, ln.recordDownloadError(g, "on %s made no progress for %s (stall_timeout)", ln.nodes.Name(l.Node()), g.Spec().StallTimeout()), l)
 }
 
-// downloadError describes a failed download before the run.
-func (ln *launcher) downloadError(g *gangs.Gang, format string, args ...any) string {
+// recordDownloadError describes a failed download before the run.
+func (ln *launcher) recordDownloadError(g *gangs.Gang, format string, args ...any) string {
 	switch {
-	case g.Resumed() == nil:
+	case g.ResumeCheckpoint() == nil:
 		return fmt.Sprintf("input download "+format, args...)
 	case g.Spec().TakesOutputs():
-		return ln.gangs.CheckpointFailed(g, "input or checkpoint download "+format, args...)
+		return ln.gangs.RecordCheckpointError(g, "input or checkpoint download "+format, args...)
 	}
-	return ln.gangs.CheckpointFailed(g, "checkpoint download "+format, args...)
+	return ln.gangs.RecordCheckpointError(g, "checkpoint download "+format, args...)
 }

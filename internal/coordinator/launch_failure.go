@@ -37,7 +37,7 @@ func (ln *launcher) notReady(g *gangs.Gang) {
 	}
 	for _, l := range g.Lanes() {
 		if l.StartedAt().IsZero() {
-			ln.gangs.Avoid(g, l.Node())
+			ln.gangs.AvoidNode(g, l.Node())
 			ln.notOpened(g, l, fmt.Errorf("its allocation did not start within %s", ln.cfg.readyTimeout(g)))
 			return
 		}
@@ -49,18 +49,18 @@ func (ln *launcher) notReady(g *gangs.Gang) {
 		return
 	}
 	if slices.ContainsFunc(g.Lanes(), (*lanes.Lane).Prefetching) {
-		ln.prefetchStalled(g)
+		ln.handlePrefetchStall(g)
 		return
 	}
 	var lateMembers []string
 	var culprit *lanes.Lane
 	for _, l := range g.Lanes() {
-		if l.Stage() < lanes.Accepted && (l.Stage() < lanes.Ready || culprit == nil) {
+		if l.Stage() < lanes.RunAccepted && (l.Stage() < lanes.Ready || culprit == nil) {
 			culprit = l
 		}
 		if l.Stage() < lanes.Ready {
 			lateMembers = append(lateMembers, fmt.Sprintf("member %d on %s", l.Member(), ln.nodes.Name(l.Node())))
-			ln.gangs.Avoid(g, l.Node())
+			ln.gangs.AvoidNode(g, l.Node())
 		}
 	}
 	if len(lateMembers) == 0 {
@@ -155,7 +155,7 @@ func (ln *launcher) portFailure(g *gangs.Gang, l *lanes.Lane, name string) (fail
 // nothing if another lane has started from the same template version, which shows that the template works.
 func (ln *launcher) variableUnreadable(l *lanes.Lane) {
 	problem := fmt.Sprintf("Nomad variable %s is missing or access is denied", l.MissingVariable())
-	g := ln.gangs.Active(l.Run())
+	g := ln.gangs.ActiveOfRun(l.Run())
 	if g == nil || slices.ContainsFunc(ln.lanes.All(), func(other *lanes.Lane) bool {
 		return other.Allocation() != "" && other.Template() == l.Template() && other.TemplateVersion() == l.TemplateVersion()
 	}) {

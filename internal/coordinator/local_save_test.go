@@ -98,7 +98,7 @@ func (w *localWorld) wantResume(lastSave bool) {
 	w.t.Helper()
 	g := w.currentGang()
 	w.until(2, "the next attempt", func() bool { return g.State() == gang.Running && g.Attempt() > 1 })
-	if got := *g.Resumed(); (got.Step > w.firstCheckpoint.Step) != lastSave || g.Failures() != 0 {
+	if got := *g.ResumeCheckpoint(); (got.Step > w.firstCheckpoint.Step) != lastSave || g.Failures() != 0 {
 		w.t.Errorf("the gang resumed from %+v after %d failures; its first checkpoint is %+v", got, g.Failures(), w.firstCheckpoint)
 	}
 }
@@ -187,7 +187,7 @@ func TestLocalSave_IsTheEarlierSaveIfTheProgramDoesNotAnswer(t *testing.T) {
 func TestLocalSave_IsNotASaveThatPredatesAPause(t *testing.T) {
 	w := newLocalWorld(t)
 	w.runFor(20 * time.Second)
-	w.must(w.requestStop(w.id, plainPause))
+	w.must(w.requestStop(w.id, defaultPause))
 	w.until(2, "the order to stop", func() bool { return w.order.Hold })
 	for member := range w.members {
 		w.reportStatus(member, msg.KeeperSaveStatus{Written: true, Unanswered: true, SettledFor: 15 * time.Second})
@@ -308,7 +308,7 @@ func TestLocalSave_OnlyIfTheNodesAndTheGangRemain(t *testing.T) {
 	}{
 		"preemption":   {stop(scheduler.Preempted), true},
 		"move":         {stop(scheduler.Moved), true},
-		"pause":        {func(w *localWorld) { w.must(w.requestStop(w.id, plainPause)) }, true},
+		"pause":        {func(w *localWorld) { w.must(w.requestStop(w.id, defaultPause)) }, true},
 		"drain":        {stop(scheduler.Drained), false},
 		"maintenance":  {stop(scheduler.Maintained), false},
 		"spot notice":  {stop(scheduler.Spot), false},

@@ -15,11 +15,11 @@ func (st *stopper) awaitLostWriter(l *lanes.Lane) {
 		return
 	}
 	mayRestart := g.State().Placed() && g.State() != gang.Finishing && g.State() != gang.Stopping
-	if !mayRestart || !g.Unfinished(l) || st.queue.LostWriterWait(g) == 0 {
+	if !mayRestart || !g.HasUnfinishedMemberOn(l) || st.queue.LostWriterWait(g) == 0 {
 		return
 	}
 	uuids := l.UUIDs()
-	st.queue.AwaitWriter(g, gang.LostWriter{
+	st.queue.HoldForLostWriter(g, gang.LostWriter{
 		Lane:     l.ID(),
 		Node:     l.Node(),
 		NodeName: st.nodes.Name(l.Node()),

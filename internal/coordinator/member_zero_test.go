@@ -20,7 +20,7 @@ func TestEndWithMemberZero_CompletesTheWorker(t *testing.T) {
 			w.succeed(head)
 			head.replay = append(head.replay, msg.KeeperRanksDone{Keeper: head.id(), Run: head.run})
 			g := w.core.gangs.OfRun(head.run)
-			w.until(2, "the head is done", func() bool { return !g.Unfinished(g.Lanes()[0]) })
+			w.until(2, "the head is done", func() bool { return !g.HasUnfinishedMemberOn(g.Lanes()[0]) })
 			worker.disconnected = false
 			w.restart(2)
 		},

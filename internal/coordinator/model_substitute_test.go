@@ -24,7 +24,7 @@ func failedSwitchWorld(t *testing.T) parkWorld {
 
 func (w parkWorld) wantIdleWith(model string) {
 	w.t.Helper()
-	if r := w.lane.Record(); r.State != gang.LaneIdle || r.Model != model || r.Pins != fullDigest(model) || w.lane.Switching() {
+	if r := w.lane.Record(); r.State != gang.LaneIdle || r.Model != model || r.Pins != fullDigest(model) || w.lane.SwitchingModel() {
 		w.t.Fatalf("lane %+v\n%s", r, w.traceTail())
 	}
 }
@@ -82,7 +82,7 @@ func TestSwitchFailed_ClosingForAnEarlierGangRequeuesTheNextOne(t *testing.T) {
 	first := w.launch(modelSpec("typo"))
 	w.cancel(first)
 	g := w.launch(modelSpec("b"))
-	w.core.gangs.TemplateRejected(g, "other") // a second rejection would fail the gang
+	w.core.gangs.RecordTemplateRejection(g, "other") // a second rejection would fail the gang
 	w.send(msg.KeeperSwitchFailed{Keeper: w.lane.Keeper(), Run: first.Run(), Class: msg.ClassBadModel, Closing: true})
 	w.send(msg.KeeperClosed{Keeper: w.lane.Keeper(), NoProgram: true, Reason: "failed to switch to model typo"})
 	w.wantFreshLane(g, failure.SwitchFailed)

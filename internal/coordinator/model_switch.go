@@ -14,7 +14,7 @@ import (
 // waitingGang returns the gang that is waiting to start in a lane, or nil.
 func (ln *launcher) waitingGang(l *lanes.Lane) *gangs.Gang {
 	g := ln.gangs.OfRun(l.Run())
-	if g == nil || g.State() != gang.Launching || l.State() != gang.LaneIdle || l.Stage() >= lanes.Accepted || l.LastRun() == g.Run() {
+	if g == nil || g.State() != gang.Launching || l.State() != gang.LaneIdle || l.Stage() >= lanes.RunAccepted || l.LastRun() == g.Run() {
 		return nil
 	}
 	return g
@@ -43,18 +43,18 @@ func (ln *launcher) readmitSwitched(l *lanes.Lane, in msg.KeeperAdmit) bool {
 	}
 	switch g := ln.waitingGang(l); {
 	case l.Gang() == "":
-		ln.step.Act(msg.AdmitLane{To: l.Keeper()})
-		if !l.Switching() {
-			ln.lanes.AwaitModel(l, ln.cfg.ReadyTimeout)
+		ln.step.AddAction(msg.AdmitLane{To: l.Keeper()})
+		if !l.SwitchingModel() {
+			ln.lanes.MarkAwaitingModel(l, ln.cfg.ReadyTimeout)
 		}
-	case g == nil || ln.lanes.TooOldFor(l, g.ID()):
+	case g == nil || ln.lanes.KeeperTooOldFor(l, g.ID()):
 		return false
 	case !ln.requeueIfPartlyRun(g):
-		ln.step.Act(msg.AdmitLane{To: l.Keeper()})
-		ln.lanes.OrderLost(l)
+		ln.step.AddAction(msg.AdmitLane{To: l.Keeper()})
+		ln.lanes.MarkOrderLost(l)
 		ln.orderSwitch(g, l, nil)
 	default:
-		ln.step.Act(msg.AdmitLane{To: l.Keeper()})
+		ln.step.AddAction(msg.AdmitLane{To: l.Keeper()})
 	}
 	return true
 }
@@ -63,7 +63,7 @@ func (ln *launcher) readmitSwitched(l *lanes.Lane, in msg.KeeperAdmit) bool {
 func (ln *launcher) modelReady(l *lanes.Lane, in msg.KeeperModelReady) {
 	g := ln.waitingGang(l)
 	switch {
-	case !ln.lanes.ModelActive(l, in.Model):
+	case !ln.lanes.RecordActiveModel(l, in.Model):
 		return // even if this is the gang's model, because the keeper is about to switch away from it
 	case in.Model == l.Model():
 	case g != nil:
@@ -75,14 +75,14 @@ func (ln *launcher) modelReady(l *lanes.Lane, in msg.KeeperModelReady) {
 	if in.Model != l.Model() {
 		return
 	}
-	if l.Switching() {
+	if l.SwitchingModel() {
 		if in.Wake > 0 {
-			ln.estimator.Woke(l, in.Wake)
+			ln.estimator.RecordWakeTime(l, in.Wake)
 		}
-		ln.lanes.Switched(l, in)
+		ln.lanes.MarkSwitched(l, in)
 	}
 	ln.lanes.EndLoad(l)
-	ln.laneReady(l)
+	ln.handleLaneReady(l)
 }
 
 // parkingReported stores a keeper's parking report, and reconciles the lane's recorded model with the keeper's.
@@ -91,7 +91,7 @@ func (ln *launcher) parkingReported(l *lanes.Lane, in msg.KeeperParking) {
 	case !ln.lanes.ObserveParking(l, in):
 	case g == nil:
 		ln.adoptModel(l, in.Model)
-	case !l.Switching():
+	case !l.SwitchingModel():
 		ln.orderSwitch(g, l, nil)
 	}
 }
@@ -99,7 +99,7 @@ func (ln *launcher) parkingReported(l *lanes.Lane, in msg.KeeperParking) {
 // switchFailed handles a keeper's report that it could not activate a model.
 func (ln *launcher) switchFailed(l *lanes.Lane, in msg.KeeperSwitchFailed) {
 	why := fmt.Sprintf("node %s could not switch to model %s: %s: %s", ln.nodes.Name(l.Node()), l.Model(), in.Class, in.Message)
-	if ln.lanes.SwitchFailed(l, in) {
+	if ln.lanes.HandleSwitchFailure(l, in) {
 		if g := ln.waitingGang(l); g != nil {
 			ln.failSwitch(g, l, in, why)
 		}
@@ -111,7 +111,7 @@ func (ln *launcher) switchFailed(l *lanes.Lane, in msg.KeeperSwitchFailed) {
 		return
 	}
 	// Do not quote the keeper's message: it is about an earlier gang's model, which may belong to another tenant.
-	if g := ln.waitingGang(l); g != nil && l.Switching() {
+	if g := ln.waitingGang(l); g != nil && l.SwitchingModel() {
 		ln.stopper.Fail(g, failure.SwitchFailed, fmt.Sprintf("the lane on %s closed because an earlier model switch failed", ln.nodes.Name(l.Node())), l)
 	}
 	ln.stopper.closeIdle(l, why)
@@ -139,7 +139,7 @@ func (ln *launcher) failSwitch(g *gangs.Gang, l *lanes.Lane, in msg.KeeperSwitch
 func (ln *launcher) switchTimedOut(g *gangs.Gang) bool {
 	var lateLane *lanes.Lane
 	for _, l := range g.Lanes() {
-		if l.Switching() {
+		if l.SwitchingModel() {
 			ln.lanes.AbortSwitch(l)
 			lateLane = l
 		}

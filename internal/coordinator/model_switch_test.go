@@ -215,7 +215,7 @@ func TestSwitch_PrivateLane(t *testing.T) {
 func TestSwitch_SendsTheRanking(t *testing.T) {
 	w := newParkWorld(t, modelSpec("a"))
 	d := scheduler.Start{Rankings: [][]string{nil, {w.lane.LaneKeyOf("c"), gang.LoadKey("x", "other"), w.lane.LaneKeyOf("a")}}}
-	if got := w.lane.Ranking(d, 1); !slices.Equal(got, []string{"c", "a"}) {
+	if got := w.lane.ModelRanking(d, 1); !slices.Equal(got, []string{"c", "a"}) {
 		t.Errorf("ranking %q", got)
 	}
 }
@@ -312,7 +312,7 @@ func TestSwitch_RecordFollowsKeeperAfterFailover(t *testing.T) {
 	w.cancel(w.launch(modelSpec(version2)))
 	w.newLeader()
 	w.finishSwitch(w.lane, version1, "b") // the order was lost
-	if w.lane.Model() != version1 || w.lane.Pins() != fullDigest(version1) || w.lane.Switching() || len(w.lastParked().Models) != 1 {
+	if w.lane.Model() != version1 || w.lane.Pins() != fullDigest(version1) || w.lane.SwitchingModel() || len(w.lastParked().Models) != 1 {
 		t.Errorf("lane %+v, engine %+v", w.lane.Record(), w.lastParked())
 	}
 }
@@ -463,13 +463,13 @@ func TestEstimator_LearnsFromSwitches(t *testing.T) {
 	b := gang.LoadKey("b", "ddim")
 	c := gang.LoadKey("c", "ddim")
 	e := w.core.engine
-	if e.Load(b) != 0 || e.Load(c) != 40*time.Second || e.Wake(b) != 3*time.Second {
-		t.Errorf("b loads in %s and wakes in %s; c loads in %s", e.Load(b), e.Wake(b), e.Load(c))
+	if e.Load(b) != 0 || e.Load(c) != 40*time.Second || e.WakeTime(b) != 3*time.Second {
+		t.Errorf("b loads in %s and wakes in %s; c loads in %s", e.Load(b), e.WakeTime(b), e.Load(c))
 	}
 	w.models = []scheduler.Model{{Name: "b", Wake: time.Second}}
 	w.failOver()
-	if w.core.engine.Wake(b) != time.Second {
-		t.Errorf("the configured wake time became %s", w.core.engine.Wake(b))
+	if w.core.engine.WakeTime(b) != time.Second {
+		t.Errorf("the configured wake time became %s", w.core.engine.WakeTime(b))
 	}
 }
 

@@ -28,11 +28,11 @@ func (c *Core) driverUp(in msg.DriverUp) {
 	if in.LiveLanes != nil && !c.nodes.ShutdownBy(in.UUIDs).IsZero() {
 		c.closeVanished(in.UUIDs, in.LiveLanes) // do this before the shutdown is cleared, so that the shutdown is recorded as the cause
 	}
-	c.nodes.DriverUp(nodes.Driver(in))
+	c.nodes.HandleDriverUp(nodes.Driver(in))
 	c.wakeHolders(in.UUIDs...)
 	c.uploadsReported(in)
 	c.drains.driverUp(in)
-	c.probes.DriverUp(in)
+	c.probes.HandleDriverUp(in)
 	c.strays.Expect(in.LiveLanes)
 	if problem := cmp.Or(in.Disk.Problem, in.Problem); problem != "" {
 		c.requeueFromExcludedNode(in.UUIDs, problem)
@@ -50,9 +50,9 @@ func (c *Core) uploadsReported(in msg.DriverUp) {
 	}
 	node, _, _ := c.nodes.Locate(in.UUIDs[0])
 	c.results.SetUploads(in.UUIDs[0], c.nodes.Name(node), in.Uploads)
-	c.checkpoints.UploadsReported(node, in.Uploads)
+	c.checkpoints.HandleUploadsReport(node, in.Uploads)
 	if node != "" && slices.ContainsFunc(in.Uploads, func(u msg.PendingUpload) bool { return u.Problem != "" }) {
-		c.probes.SuspectStore(node)
+		c.probes.ScheduleStoreCheck(node)
 	}
 }
 
@@ -132,9 +132,9 @@ func (c *Core) gpuFailed(gpu msg.GPUView) {
 	if l == nil {
 		return
 	}
-	c.lanes.GPUFailed(l, checkpoints.GPUFailureGrace)
-	if g := c.gangs.Active(l.Run()); g != nil { // an idle lane closes at the next tick
-		c.checkpoints.GPUFailed(g, l, fmt.Sprintf("GPU %d of member %d on %s failed: %s", gpu.Index, l.Member(), c.nodes.Name(l.Node()), gpu.Reason))
+	c.lanes.HandleGPUFailure(l, checkpoints.GPUFailureGrace)
+	if g := c.gangs.ActiveOfRun(l.Run()); g != nil { // an idle lane closes at the next tick
+		c.checkpoints.HandleGPUFailure(g, l, fmt.Sprintf("GPU %d of member %d on %s failed: %s", gpu.Index, l.Member(), c.nodes.Name(l.Node()), gpu.Reason))
 	}
 }
 
@@ -143,12 +143,12 @@ func (c *Core) gpuFailed(gpu msg.GPUView) {
 func (c *Core) closeVanished(uuids []string, live []gang.LaneID) {
 	c.confirmLostWriters(uuids, live)
 	for _, l := range c.lanes.Holding(uuids) {
-		if l.Awaited() && !c.strays.Listed() {
+		if l.AwaitsReconnect() && !c.strays.Listed() {
 			continue // wait for Nomad, which may know a better reason, such as a drain; the plugin repeats its list
 		}
 		if l.Allocation() != "" && !l.Connected() && l.HeldExit() == nil && !slices.Contains(live, l.ID()) {
 			c.lanes.Retire(l)
-			c.pools.LaneInterrupted(l)
+			c.pools.HandleLaneInterrupted(l)
 			const why = "its processes are gone from the node"
 			c.stopper.blameLoss(l, why)
 			c.stopper.failLost(l, why)

@@ -14,7 +14,7 @@ import (
 // saveAndStop pauses or cancels a gang. A running gang saves a last checkpoint first, and any other gang stops immediately.
 func (c *Core) saveAndStop(in msg.StopRequest) {
 	g := c.gangs.Get(in.ID)
-	if g != nil && in.Action == gang.StopCancel && (g.State() == gang.Cancelled || g.Target() == gang.Cancelled) {
+	if g != nil && in.Action == gang.StopCancel && (g.State() == gang.Cancelled || g.TargetState() == gang.Cancelled) {
 		c.cancel(msg.CancelRequest{ID: in.ID, Reply: in.Reply}) // a repeated request
 		return
 	}

@@ -14,7 +14,7 @@ import (
 )
 
 var (
-	plainPause   = gang.StopOptions{Action: gang.StopPause}
+	defaultPause = gang.StopOptions{Action: gang.StopPause}
 	forcedPause  = gang.StopOptions{Action: gang.StopPause, Force: true}
 	savingCancel = gang.StopOptions{Action: gang.StopCancel}
 )
@@ -56,7 +56,7 @@ func (w *world) awaitPaused(id gang.ID, saved bool) *gangs.Gang {
 func TestPause_SavesAndResumes(t *testing.T) {
 	for name, disturb := range map[string]func(*world, gang.ID){
 		"undisturbed": func(*world, gang.ID) {},
-		"repeated":    func(w *world, id gang.ID) { w.must(w.requestStop(id, plainPause)) },
+		"repeated":    func(w *world, id gang.ID) { w.must(w.requestStop(id, defaultPause)) },
 		"forced":      func(w *world, id gang.ID) { w.must(w.requestStop(id, forcedPause)) },
 		"failover":    func(w *world, _ gang.ID) { w.failOver() },
 		"preemption":  func(w *world, _ gang.ID) { w.submit(tierSpec("interactive", 8, 8)) },
@@ -71,21 +71,21 @@ func TestPause_SavesAndResumes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w, id := unsavedRunnerWorld(t)
-			w.must(w.requestStop(id, plainPause))
+			w.must(w.requestStop(id, defaultPause))
 			w.wantWaitReason(id, client.WaitLastSave, "pause")
 			disturb(w, id)
 			g := w.awaitPaused(id, true)
 			w.must(w.releaseGang(id))
 			w.await(id, gang.Succeeded)
-			if g.Resumed().Step <= 30 {
-				t.Errorf("resumed from %+v", g.Resumed())
+			if g.ResumeCheckpoint().Step <= 30 {
+				t.Errorf("resumed from %+v", g.ResumeCheckpoint())
 			}
 		})
 	}
 }
 
 func TestPause_ReleaseDuringTheSave(t *testing.T) {
-	for options, attempts := range map[gang.StopOptions]int{plainPause: 1, forcedPause: 2} {
+	for options, attempts := range map[gang.StopOptions]int{defaultPause: 1, forcedPause: 2} {
 		w, id := unsavedRunnerWorld(t)
 		w.must(w.requestStop(id, options))
 		w.must(w.releaseGang(id))
@@ -96,12 +96,12 @@ func TestPause_ReleaseDuringTheSave(t *testing.T) {
 func TestPause_SuccessComesFirst(t *testing.T) {
 	w, id := unsavedRunnerWorld(t)
 	w.onSave = ignoreSave
-	w.must(w.requestStop(id, plainPause))
+	w.must(w.requestStop(id, defaultPause))
 	w.wantSuccessInAttempt(id, 1)
 	if r := w.core.gangs.Get(id).Record(); r.Held || r.PendingStop.Action != "" || r.StopError != "" {
 		t.Errorf("%+v", r)
 	}
-	if err := w.requestStop(id, plainPause); !errors.Is(err, gang.ErrTerminal) {
+	if err := w.requestStop(id, defaultPause); !errors.Is(err, gang.ErrTerminal) {
 		t.Errorf("pause after the end: %v", err)
 	}
 }
@@ -109,7 +109,7 @@ func TestPause_SuccessComesFirst(t *testing.T) {
 func TestPause_LaunchingGangStopsAtOnce(t *testing.T) {
 	w := readyWorld(t, 48, 2, 2)
 	id := w.submit(simSpec(16, 8))
-	w.must(w.requestStop(id, plainPause))
+	w.must(w.requestStop(id, defaultPause))
 	w.awaitPaused(id, true)
 	w.must(w.releaseGang(id))
 	w.wantSuccessInAttempt(id, 2)
@@ -118,7 +118,7 @@ func TestPause_LaunchingGangStopsAtOnce(t *testing.T) {
 func TestPause_WithoutCheckpointsNeedsForce(t *testing.T) {
 	w := readyWorld(t, 48, 2, 2)
 	id, _ := w.startGang(2, simSpec(16, 8))
-	if _, refused := errors.AsType[*gang.RefusedError](w.requestStop(id, plainPause)); !refused || w.core.gangs.Get(id).Held() {
+	if _, refused := errors.AsType[*gang.RefusedError](w.requestStop(id, defaultPause)); !refused || w.core.gangs.Get(id).Held() {
 		t.Fatal("the pause was not refused")
 	}
 	w.must(w.requestStop(id, forcedPause))
@@ -134,7 +134,7 @@ func TestPause_RefusesAVideo(t *testing.T) {
 }
 
 func TestPause_ProgramThatNeverSaves(t *testing.T) {
-	w := startPlainProgram(t, func(*gang.Spec) {})
+	w := startOrdinaryProgram(t, func(*gang.Spec) {})
 	w.await(w.id, gang.Running)
 	w.must(w.requestStop(w.id, gang.StopOptions{Action: gang.StopPause, Timeout: 5 * time.Minute}))
 	w.runFor(4 * time.Minute)
@@ -156,7 +156,7 @@ func TestPause_ProgramThatNeverSaves(t *testing.T) {
 func TestPause_WaitsForAnOwnSaveAfterTheRequest(t *testing.T) {
 	w := newPassiveWorld(t, func(*gang.Spec) {})
 	w.runFor(2 * time.Minute)
-	w.must(w.requestStop(w.id, plainPause))
+	w.must(w.requestStop(w.id, defaultPause))
 	w.reportStatus(1, noHandler)
 	w.saveUnprompted(time.Minute)
 	w.reportStatus(0, noHandler)
@@ -164,13 +164,13 @@ func TestPause_WaitsForAnOwnSaveAfterTheRequest(t *testing.T) {
 	w.runFor(5 * time.Minute)
 	w.wantRunning(w.id)
 	w.reportStatus(0, msg.KeeperSaveStatus{Written: true, Unhandled: noHandler.Unhandled})
-	if g := w.awaitPaused(w.id, true); len(g.Saved()) != 2 {
-		t.Errorf("checkpoints: %+v", g.Saved())
+	if g := w.awaitPaused(w.id, true); len(g.SavedCheckpoints()) != 2 {
+		t.Errorf("checkpoints: %+v", g.SavedCheckpoints())
 	}
 }
 
 func TestPause_WaitsForALongUpload(t *testing.T) {
-	for _, options := range []gang.StopOptions{plainPause, forcedPause} {
+	for _, options := range []gang.StopOptions{defaultPause, forcedPause} {
 		w, id := unsavedRunnerWorld(t)
 		g := w.core.gangs.Get(id)
 		w.must(w.requestStop(id, options))
@@ -191,7 +191,7 @@ func TestPause_ExtendsNoLimit(t *testing.T) {
 			w.setPolicy(policy.Rules{Defaults: policy.Tenant{Budget: policy.Budget{Period: policy.Month, Limit: policy.Amount{GPUHours: 0.001}}}})
 		},
 	} {
-		for _, options := range []gang.StopOptions{plainPause, forcedPause} {
+		for _, options := range []gang.StopOptions{defaultPause, forcedPause} {
 			w, id := unsavedRunnerWorld(t)
 			g := w.core.gangs.Get(id)
 			w.must(w.requestStop(id, options))
@@ -206,7 +206,7 @@ func TestPause_ExtendsNoLimit(t *testing.T) {
 
 func TestPause_TenantCannotUndoAnOperatorsPause(t *testing.T) {
 	w, id := unsavedRunnerWorld(t)
-	w.must(w.requestErr(msg.StopRequest{ID: id, StopOptions: plainPause, By: gang.ByOperator, Reply: 901}))
+	w.must(w.requestErr(msg.StopRequest{ID: id, StopOptions: defaultPause, By: gang.ByOperator, Reply: 901}))
 	for _, err := range []error{w.releaseGang(id), w.requestStop(id, gang.StopOptions{Action: gang.StopPause, Timeout: 1})} {
 		if !errors.Is(err, gang.ErrOperatorHold) {
 			t.Errorf("a tenant's request: %v", err)
@@ -231,9 +231,9 @@ func TestPause_ArrayElement(t *testing.T) {
 		t.Fatal("a hold of the array affects a running element")
 	}
 	change(gang.ReleaseArray)
-	w.must(w.requestStop(first, plainPause))
+	w.must(w.requestStop(first, defaultPause))
 	w.awaitStep(second, 1) // the second element runs in the slot that the first has freed
-	w.must(w.requestStop(second, plainPause))
+	w.must(w.requestStop(second, defaultPause))
 	change(gang.ReleaseArray)
 	w.wantSuccessInAttempt(second, 1)
 	w.wantSuccessInAttempt(first, 2)
@@ -245,7 +245,7 @@ func TestSaveAndCancel_RetainsTheLastSave(t *testing.T) {
 		"failover":    func(w *world, _ gang.ID) { w.failOver() },
 		"preemption":  func(w *world, _ gang.ID) { w.submit(tierSpec("interactive", 8, 8)) },
 		"pause": func(w *world, id gang.ID) {
-			if _, refused := errors.AsType[*gang.RefusedError](w.requestStop(id, plainPause)); !refused {
+			if _, refused := errors.AsType[*gang.RefusedError](w.requestStop(id, defaultPause)); !refused {
 				w.t.Error("a pause replaced the cancel")
 			}
 		},
@@ -258,8 +258,8 @@ func TestSaveAndCancel_RetainsTheLastSave(t *testing.T) {
 			w.must(w.requestStop(id, savingCancel))
 			next := w.core.gangs.Get(w.submit(resumeSpec(id)))
 			w.await(next.ID(), gang.Succeeded)
-			if next.Resumed().Step <= 30 {
-				t.Errorf("resumed from %+v", next.Resumed())
+			if next.ResumeCheckpoint().Step <= 30 {
+				t.Errorf("resumed from %+v", next.ResumeCheckpoint())
 			}
 		})
 	}
@@ -267,7 +267,7 @@ func TestSaveAndCancel_RetainsTheLastSave(t *testing.T) {
 
 func TestSaveAndCancel_PausedGang(t *testing.T) {
 	w, id := unsavedRunnerWorld(t)
-	w.must(w.requestStop(id, plainPause))
+	w.must(w.requestStop(id, defaultPause))
 	g := w.awaitPaused(id, true)
 	w.must(w.requestStop(id, savingCancel))
 	w.await(id, gang.Cancelled)
@@ -285,7 +285,7 @@ func TestSaveAndCancel_NeedsRetention(t *testing.T) {
 }
 
 func TestCancel_OverridesAPendingStop(t *testing.T) {
-	for _, options := range []gang.StopOptions{plainPause, savingCancel} {
+	for _, options := range []gang.StopOptions{defaultPause, savingCancel} {
 		w, id := unsavedRunnerWorld(t)
 		w.must(w.requestStop(id, options))
 		w.send(msg.CancelRequest{ID: id})
@@ -309,7 +309,7 @@ func TestPause_FailedSaveOfTheLastStepReleasesTheRanks(t *testing.T) {
 	}
 	w.until(2, "the new total", func() bool { return g.Progress().Steps == w.runSteps })
 	w.storeDown = true
-	w.must(w.requestStop(id, plainPause))
+	w.must(w.requestStop(id, defaultPause))
 	if s := w.saving[g.Run()]; s.step != w.runSteps || !s.hold {
 		t.Fatalf("ordered %+v of %d steps", s, w.runSteps)
 	}

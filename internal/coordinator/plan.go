@@ -153,7 +153,7 @@ func (b *dryRunBuilder) add(g *gangs.Gang, result *client.PlannedGang) {
 		}
 		c.After = append(c.After, gang.ID(d.Gang))
 	}
-	c.Gang.Spec = b.estimator.Complete(g.Spec())
+	c.Gang.Spec = b.estimator.WithEstimates(g.Spec())
 	for _, pin := range g.Spec().Pins {
 		if set := b.nodesWith(pin); len(set.Nodes) >= g.Spec().NodeCount() {
 			c.Gang.Within = append(c.Gang.Within, set.Name)

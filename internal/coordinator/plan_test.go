@@ -22,7 +22,7 @@ func (w *world) dryRun(expired func() bool, specs ...gang.Spec) (p client.Plan, 
 	if err == nil {
 		p, err = run.Plan(expired)
 	}
-	if !bytes.Equal(before, gang.Encode(w.core.engine.Snapshot())) || w.core.step.Writes().Len() > 0 || w.core.engine.Undecided() {
+	if !bytes.Equal(before, gang.Encode(w.core.engine.Snapshot())) || w.core.step.Writes().Len() > 0 || w.core.engine.HasUndecidedEvents() {
 		w.t.Error("planning changed the core")
 	}
 	return p, err

@@ -141,7 +141,7 @@ func TestMaxRun_DeclaredCheckpointCostCannotExtendIt(t *testing.T) {
 	g := w.core.gangs.Get(id)
 	w.until(2, "max_run", func() bool { return w.core.checkpoints.SavingAtMaxRun(g) })
 	w.jump(checkpoints.MaxLastSave + maxRunStep)
-	if g.Target() != gang.Failed || !mentions(g.Why(), "max_run") {
+	if g.TargetState() != gang.Failed || !mentions(g.Why(), "max_run") {
 		t.Errorf("after the longest last save the gang is %s: %s", g.State(), g.Why())
 	}
 }

@@ -24,8 +24,8 @@ func (st *stopper) warnOfLoss(g *gangs.Gang, d scheduler.Stop, mode scheduler.Mo
 	if !policy.Governs(g.Spec()) {
 		return // gangd wrote this gang's specification, so no owner can apply the remedies
 	}
-	// A runner pauses during its last save, so a graceful stop loses nothing. A plain program's last save may be old.
-	if mode == scheduler.Graceful && !g.IsPlainProgram() {
+	// A runner pauses during its last save, so a graceful stop loses nothing. An ordinary program's last save may be old.
+	if mode == scheduler.Graceful && !g.IsOrdinaryProgram() {
 		return
 	}
 	lost := g.UnsavedWork(st.step.Now())
@@ -61,7 +61,7 @@ func (st *stopper) lossRemedies(g, preemptor *gangs.Gang) []string {
 
 // lacksAccurateEstimate reports whether a running gang has no estimate, or has run past it.
 func (st *stopper) lacksAccurateEstimate(g *gangs.Gang) bool {
-	estimate := st.estimator.Complete(g.Spec()).ExpectedRun()
+	estimate := st.estimator.WithEstimates(g.Spec()).ExpectedRun()
 	return estimate == 0 || st.engine.ProgressAt(g.ID(), st.step.Now()) > estimate
 }
 

@@ -97,20 +97,20 @@ func TestPreemptionWarning_CountsFromTheLastCheckpoint(t *testing.T) {
 	}
 }
 
-func TestPreemptionWarning_FollowsAGracefulStopOnlyOfAPlainProgram(t *testing.T) {
-	for _, plain := range []bool{false, true} {
+func TestPreemptionWarning_FollowsAGracefulStopOnlyOfAnOrdinaryProgram(t *testing.T) {
+	for _, ordinary := range []bool{false, true} {
 		w := readyWorld(t, 30, 2, 2)
 		w.runSteps = 30
 		id, _ := w.startGang(2, checkpointedSpec("background", 16, 8))
 		g := w.core.gangs.Get(id)
 		w.until(2, "a checkpoint", func() bool { return g.OwnCheckpoint() != nil })
-		if plain {
-			w.transition(func() { w.core.gangs.RunsPlainProgram(g) })
+		if ordinary {
+			w.transition(func() { w.core.gangs.MarkOrdinaryProgram(g) })
 		}
 		w.now = w.now.Add(time.Hour)
 		w.forcePreemption(id, scheduler.Graceful)
-		if got := w.preemptionWarning(id); (got != "") != plain {
-			t.Errorf("plain program %t: got %q", plain, got)
+		if got := w.preemptionWarning(id); (got != "") != ordinary {
+			t.Errorf("ordinary program %t: got %q", ordinary, got)
 		}
 	}
 }

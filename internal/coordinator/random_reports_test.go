@@ -69,7 +69,7 @@ func randomReport(rng *rand.Rand, l *lanes.Lane) msg.Input {
 		msg.KeeperParking{Keeper: k, Model: []string{l.Model(), "other", version1}[n%3], Parking: gang.Parking{Slots: n, Models: []gang.ParkedModel{{Model: "b", Loading: n%2 == 0}}}},
 		msg.KeeperModelReady{Keeper: k, Model: []string{l.Model(), "other", version1}[n%3]},
 		msg.KeeperSwitchFailed{Keeper: k, Run: run, Class: []string{msg.ClassBadModel, "load"}[n%2], Closing: n%3 == 0},
-		msg.KeeperAccepted{Keeper: k, Run: run, MasterPort: n, Mute: n%2 == 0},
+		msg.KeeperAccepted{Keeper: k, Run: run, MasterPort: n, OrdinaryProgram: n%2 == 0},
 		msg.KeeperStage{Keeper: k, Run: run, Rank: culprit, Stage: "denoise"},
 		msg.KeeperStep{Keeper: k, Run: run, N: n, RankStep: msg.RankStep{Rank: culprit, I: 3 * n, CRC: uint32(n)}},
 		msg.KeeperSaved{Keeper: k, Run: run, Step: n},

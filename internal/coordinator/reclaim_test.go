@@ -13,7 +13,7 @@ import (
 // startReclaim runs a checkpointed gang until it is ordered to stop for a gang of the given tenant in the same tier.
 // It returns the new gang's ID.
 func startReclaim(t *testing.T, tenant string) (*barrierWorld, gang.ID) {
-	w := startPlainProgram(t, func(s *gang.Spec) {
+	w := startOrdinaryProgram(t, func(s *gang.Spec) {
 		s.Tier = "production"
 		s.Estimate = 24 * time.Hour
 		s.Checkpoint.Every = 30 * time.Minute
@@ -101,7 +101,7 @@ func TestPreemption_CollectsAFinishedSaveWhoseCostExceedsTheGrace(t *testing.T) 
 }
 
 func TestLostRunTime_SurvivesAFailover(t *testing.T) {
-	w := startPlainProgram(t, func(s *gang.Spec) { s.Checkpoint = nil })
+	w := startOrdinaryProgram(t, func(s *gang.Spec) { s.Checkpoint = nil })
 	const ran = 20 * time.Second
 	w.runFor(ran)
 	urgent := w.submit(tierSpec("interactive", 16, 8))

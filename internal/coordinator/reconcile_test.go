@@ -163,7 +163,7 @@ var inconsistencies = []struct {
 		id := w.submit(simSpec(16, 8))
 		var snapshot map[string][]byte
 		w.until(2, "running", func() bool {
-			if g := w.core.gangs.Get(id); g.State() == gang.Launching && g.Lanes()[0].Stage() < lanes.Accepted {
+			if g := w.core.gangs.Get(id); g.State() == gang.Launching && g.Lanes()[0].Stage() < lanes.RunAccepted {
 				snapshot = maps.Clone(w.kv)
 			}
 			return w.state(id) == gang.Running

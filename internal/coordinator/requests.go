@@ -29,7 +29,7 @@ func (c *Core) sendReplies() {
 		for _, g := range reply.gangs {
 			out.Statuses = append(out.Statuses, c.reader.Describe(g, true, reasons))
 		}
-		c.step.Act(out)
+		c.step.AddAction(out)
 	}
 	c.replies = nil
 }
@@ -180,7 +180,7 @@ func (c *Core) endQuarantine(in msg.EndQuarantineRequest) error {
 	c.step.Log("GPU released from quarantine by "+by, "gpu", q.UUID, "was", q.Why)
 	c.health.Release(func(other gang.Quarantine) bool { return other.UUID == q.UUID || q.Lane != "" && other.Lane == q.Lane })
 	if l := c.lanes.Get(q.Lane); l != nil && !l.Freed() {
-		c.lanes.AllocationEnded(l)
+		c.lanes.MarkAllocationEnded(l)
 		c.stopper.laneClosed(l)
 	}
 	return nil

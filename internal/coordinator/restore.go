@@ -55,19 +55,19 @@ func (c *Core) restoreGang(rec *gang.Record, spec *gang.Spec) {
 	c.checks.Track(g)
 	c.queue.TrackWriters(g)
 	c.warmups.track(g)
-	c.checkpoints.Restored(g)
+	c.checkpoints.ResumeAfterFailover(g)
 	switch {
 	case g.State().Terminal():
 		c.retention.Add(g)
 	case g.State() == gang.Queued && c.step.Now().Before(g.NotBefore()):
-		c.queue.AwaitBackoff(g)
+		c.queue.HoldForBackoff(g)
 	}
 }
 
 // restoreIdle makes idle lanes available again, and closes those whose gang has ended.
 func (c *Core) restoreIdle() {
 	for _, l := range c.lanes.All() {
-		if c.lanes.RestoreWarmth(l, c.gangs.Active(l.Run()) != nil) {
+		if c.lanes.RestoreWarmth(l, c.gangs.ActiveOfRun(l.Run()) != nil) {
 			continue
 		}
 		if g := c.gangs.OfRun(l.Run()); g == nil || !g.State().Placed() {
@@ -83,24 +83,24 @@ func (c *Core) restoreIdle() {
 func (c *Core) restorePlaced(g *gangs.Gang) {
 	lanesStored := c.gangs.Rejoin(g, c.lanes.Rejoin)
 	c.reclaims.Restore(g)
-	c.probes.Started(g)
+	c.probes.RecordLaunch(g)
 	switch g.State() {
 	case gang.Launching:
 		if !lanesStored { // nothing runs in a lane that was not stored
 			c.stopper.stop(g, gang.Preempting, "", "leader failover before all lanes were persisted", nil)
 			return
 		}
-		c.gangs.AwaitMembers(g, c.cfg.readyTimeout(g))
+		c.gangs.RestartBarrierTimeout(g, c.cfg.readyTimeout(g))
 		for _, l := range g.Lanes() {
 			if l.State() == gang.LaneOpening && l.Allocation() == "" { // an admitted keeper reports its own state and port
 				c.lanes.OpenWhenFree(l, c.stopper.closeIdle)
 			}
 		}
 	case gang.Running:
-		c.checkpoints.Report(g)
+		c.checkpoints.ReportToEngine(g)
 	case gang.Finishing:
 		for _, l := range g.Lanes() {
-			c.lanes.Succeeded(l)
+			c.lanes.MarkSucceeded(l)
 		}
 		c.results.Publish(g)
 		c.endLanes(g)

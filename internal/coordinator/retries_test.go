@@ -29,8 +29,8 @@ func TestRetries_BoundConsecutiveFailuresWithoutProgress(t *testing.T) {
 			for attempt := 1; attempt <= 4; attempt++ {
 				w.await(g.ID(), gang.Running)
 				if c.checkpoint {
-					w.core.gangs.Committed(g, gang.Saved{Attempt: attempt, Step: attempt, GPUs: 8})
-					w.saved[g.ID()] = g.Saved()
+					w.core.gangs.AddCommittedCheckpoints(g, gang.Saved{Attempt: attempt, Step: attempt, GPUs: 8})
+					w.saved[g.ID()] = g.SavedCheckpoints()
 				}
 				w.jump(c.ran)
 				w.transition(func() { w.core.stopper.Fail(g, c.kind, "planted", nil) })

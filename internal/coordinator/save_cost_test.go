@@ -66,7 +66,7 @@ func TestEstimate_IgnoresADefaultMaxRun(t *testing.T) {
 	for isDefault, want := range map[bool]time.Duration{false: time.Hour, true: 0} {
 		spec.MaxRun = time.Hour
 		spec.DefaultMaxRun = isDefault
-		if got := w.core.estimator.Complete(&spec).ExpectedRun(); got != want || spec.MaxRun != time.Hour {
+		if got := w.core.estimator.WithEstimates(&spec).ExpectedRun(); got != want || spec.MaxRun != time.Hour {
 			t.Errorf("default %t: expected run %v, limit %v", isDefault, got, spec.MaxRun)
 		}
 	}

@@ -99,7 +99,7 @@ func TestLostRank_ResumesFromNewestCheckpoint(t *testing.T) {
 			w.until(2, "the second attempt runs", func() bool {
 				return w.core.gangs.Get(id) != nil && w.core.gangs.Get(id).Attempt() == 2 && w.state(id) == gang.Running
 			})
-			if r := w.core.gangs.Get(id).Resumed(); r == nil || r.Step < newest.Step {
+			if r := w.core.gangs.Get(id).ResumeCheckpoint(); r == nil || r.Step < newest.Step {
 				t.Errorf("the gang resumes from %+v, want the committed checkpoint %+v", r, newest)
 			}
 			w.until(2, "success", func() bool { return w.state(id) == gang.Succeeded })
@@ -155,18 +155,18 @@ func TestDrain_LetsANearlyDoneGangFinish(t *testing.T) {
 
 // A program without the runner protocol reports no steps. It still saves checkpoints, both periodically and before it
 // is preempted.
-func TestPlainProgram_SavesCheckpoints(t *testing.T) {
+func TestOrdinaryProgram_SavesCheckpoints(t *testing.T) {
 	w := readyWorld(t, 45, 1, 1)
 	w.noProtocol = true
 	w.runSteps = 1_000_000
 	spec := checkpointedSpec("background", 8, 8)
 	spec.Checkpoint.Every = time.Second
 	low := w.submit(spec)
-	w.until(1, "two checkpoints", func() bool { return len(w.core.gangs.Get(low).Saved()) == gang.MaxSaved })
+	w.until(1, "two checkpoints", func() bool { return len(w.core.gangs.Get(low).SavedCheckpoints()) == gang.MaxSaved })
 	w.restart(1)
 	w.until(1, "a third checkpoint", func() bool {
 		g := w.core.gangs.Get(low)
-		return g != nil && len(g.Saved()) > 0 && g.Saved()[0].Step > gang.MaxSaved
+		return g != nil && len(g.SavedCheckpoints()) > 0 && g.SavedCheckpoints()[0].Step > gang.MaxSaved
 	})
 	w.until(1, "the leader schedules", func() bool { return w.core.step.Deciding() })
 	high := w.submit(tierSpec("interactive", 8, 8))

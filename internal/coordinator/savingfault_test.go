@@ -38,8 +38,8 @@ func TestCheckpoint_CountsAfterALaterOneIsOrdered(t *testing.T) {
 	w.post(string(k.lane), msg.KeeperRankExit{Keeper: k.id(), Run: k.run, Message: "killed"})
 	w.endKeeper(k, msg.KeeperClosed{Keeper: k.id(), Reason: "rank lost"})
 	w.until(2, "the second attempt", func() bool { return g.Attempt() == 2 })
-	if g.Resumed() == nil || *g.Resumed() != written {
-		t.Errorf("the gang resumes from %+v, want the committed checkpoint %+v", g.Resumed(), written)
+	if g.ResumeCheckpoint() == nil || *g.ResumeCheckpoint() != written {
+		t.Errorf("the gang resumes from %+v, want the committed checkpoint %+v", g.ResumeCheckpoint(), written)
 	}
 }
 
@@ -71,7 +71,7 @@ func TestCheckpointDeletion_IsRetried(t *testing.T) {
 	spec := checkpointedSpec("production", 8, 8)
 	spec.Checkpoint.Retain = new(time.Duration)
 	id, _ := w.startGang(1, spec)
-	w.until(1, "a checkpoint", func() bool { return len(w.core.gangs.Get(id).Saved()) > 0 })
+	w.until(1, "a checkpoint", func() bool { return len(w.core.gangs.Get(id).SavedCheckpoints()) > 0 })
 	w.storeDown = true
 	w.send(msg.CancelRequest{ID: id, Reply: 900})
 	w.until(1, "a call that fails", func() bool { return w.state(id) == gang.Cancelled && w.counts["msg.SavedDropped"] > 0 })
@@ -129,8 +129,8 @@ func TestElasticGang_GrowsOnlyAfterSaving(t *testing.T) {
 	done := g.Progress().Step
 	w.storeDown = false
 	w.until(2, "the gang has grown", func() bool { return g.Members().GPUs() == 16 && w.state(id) == gang.Running })
-	if g.Resumed() == nil || g.Resumed().Step < done {
-		t.Errorf("the gang had done %d steps, and resumes from %+v", done, g.Resumed())
+	if g.ResumeCheckpoint() == nil || g.ResumeCheckpoint().Step < done {
+		t.Errorf("the gang had done %d steps, and resumes from %+v", done, g.ResumeCheckpoint())
 	}
 }
 
@@ -149,7 +149,9 @@ func TestSaveOrder_IsResentAfterReconnect(t *testing.T) {
 	startTime := w.now
 	k.disconnected = false
 	w.reconnect(k)
-	w.until(2, "a checkpoint", func() bool { return len(g.Saved()) > 0 && g.Saved()[0].At > startTime.UnixMilli() })
+	w.until(2, "a checkpoint", func() bool {
+		return len(g.SavedCheckpoints()) > 0 && g.SavedCheckpoints()[0].At > startTime.UnixMilli()
+	})
 	if took := w.now.Sub(startTime); took > gang.DefaultStallTimeout/2 {
 		t.Errorf("the checkpoint took %s after the reconnect", took)
 	}

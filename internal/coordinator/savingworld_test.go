@@ -130,7 +130,7 @@ func (w *world) resumeRun(k *simKeeper, a msg.StartRun) {
 		return
 	}
 	w.counts["resumed"]++
-	if !w.noProtocol { // a plain program's checkpoints are numbered by save, not by step
+	if !w.noProtocol { // an ordinary program's checkpoints are numbered by save, not by step
 		k.steps = a.Resume.Step
 	}
 	rec, err := gang.DecodeRecord(gang.RecordKey(a.Run.Gang), w.kv[gang.RecordKey(a.Run.Gang)])

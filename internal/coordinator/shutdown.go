@@ -22,7 +22,7 @@ func (st *stopper) stopForShutdown(g *gangs.Gang) {
 // saves. The lane is nil if there is none.
 func (st *stopper) laneOnStoppingHost(g *gangs.Gang) (*lanes.Lane, time.Time) {
 	for _, l := range g.Lanes() {
-		if deadline := st.nodes.ShutdownBy(l.UUIDs()); !deadline.IsZero() && g.Unfinished(l) {
+		if deadline := st.nodes.ShutdownBy(l.UUIDs()); !deadline.IsZero() && g.HasUnfinishedMemberOn(l) {
 			return l, deadline
 		}
 	}

@@ -61,7 +61,7 @@ func (st *stopper) stop(g *gangs.Gang, next, target gang.State, why string, culp
 	if !st.gangs.Stop(g, next, target, why, culprit) {
 		return
 	}
-	st.checkpoints.Stopped(g)
+	st.checkpoints.HandleAttemptStopped(g)
 	for _, l := range g.Lanes() {
 		st.vacate(g, l, why)
 	}
@@ -78,9 +78,9 @@ func (st *stopper) Preempt(g *gangs.Gang, d scheduler.Stop, mode scheduler.Mode)
 		st.warnOfLoss(g, d, mode)
 	}
 	st.stop(g, gang.Preempting, "", st.describeStop(g, d), nil)
-	recorded := st.gangs.Preempted(g, d, mode)
+	recorded := st.gangs.RecordPreemption(g, d, mode)
 	if recorded && requeues {
-		st.stats.Preempted(g, d.Cause)
+		st.stats.RecordPreemption(g, d.Cause)
 	}
 }
 
@@ -89,7 +89,7 @@ func (st *stopper) keepsLanes(g *gangs.Gang, d scheduler.Stop) bool {
 	switch preemptor := st.gangs.Get(d.For); {
 	case d.Cause != scheduler.Preempted && d.Cause != scheduler.Resized && d.Cause != scheduler.Moved:
 		return false
-	case !g.IsPlainProgram():
+	case !g.IsOrdinaryProgram():
 		return true // the engine assumes that the gang's weights stay loaded
 	case preemptor != nil && preemptor.Spec().LaneKey() != g.Spec().LaneKey():
 		return false // the preemptor would wait for the lanes to reset, and then close them
@@ -143,7 +143,7 @@ func (st *stopper) describeStop(g *gangs.Gang, d scheduler.Stop) string {
 func (st *stopper) vacate(g *gangs.Gang, l *lanes.Lane, why string) {
 	switch {
 	case l.Run() != g.Run(): // the gang has already left the lane
-	case l.Switching() && l.Order() == lanes.OrderNone:
+	case l.SwitchingModel() && l.Order() == lanes.OrderNone:
 		st.laneVacated(l) // the lane is running nothing, and finishes its switch for the next gang
 	case g.MustKillRanks() || l.Stage() < lanes.Ready || l.WaitsForStore() && !l.Prefetching() || !st.lanes.Reusable(l):
 		st.endLane(l, why)
@@ -151,7 +151,7 @@ func (st *stopper) vacate(g *gangs.Gang, l *lanes.Lane, why string) {
 		st.laneVacated(l)
 	default:
 		st.lanes.BeginYield(l, why)
-		st.step.Act(st.gangs.YieldOrder(l))
+		st.step.AddAction(st.gangs.YieldOrder(l))
 	}
 }
 
@@ -182,17 +182,17 @@ func (st *stopper) shortenTeardown(g *gangs.Gang) {
 
 // finish publishes the result and frees the lanes, once every member has succeeded.
 func (st *stopper) finish(g *gangs.Gang) {
-	if slices.ContainsFunc(g.Lanes(), g.Unfinished) {
+	if slices.ContainsFunc(g.Lanes(), g.HasUnfinishedMemberOn) {
 		return
 	}
 	if !st.gangs.Finish(g) {
 		return
 	}
-	if !g.StoreOutage() && st.estimator.Succeeded(g) { // an outage would distort the learned run time
+	if !g.StoreOutage() && st.estimator.RecordRunTime(g) { // an outage would distort the learned run time
 		st.queue.Reestimate(g.Spec(), st.checkpoints.Preemptors())
 	}
 	st.results.Publish(g)
-	st.engine.Ending(g.Run())
+	st.engine.ReportEnding(g.Run())
 	for _, l := range g.Lanes() {
 		switch {
 		case l.Run() != g.Run(): // its member finished early
@@ -206,7 +206,7 @@ func (st *stopper) finish(g *gangs.Gang) {
 
 func (st *stopper) cancel(g *gangs.Gang) error {
 	switch {
-	case g.State() == gang.Stopping && g.Target() == gang.Cancelled, g.State() == gang.Cancelled:
+	case g.State() == gang.Stopping && g.TargetState() == gang.Cancelled, g.State() == gang.Cancelled:
 	case g.State().Terminal():
 		return fmt.Errorf("cancel gang %s: state is %s: %w", g.ID(), g.State(), gang.ErrTerminal)
 	case !g.State().Placed():
@@ -248,7 +248,7 @@ func (st *stopper) settle(g *gangs.Gang) {
 		st.blameDisk(g)
 		final := g.FailsWithoutRetry()
 		switch {
-		case st.probes.Holds(g):
+		case st.probes.DelaysRecovery(g):
 		case g.Failures() <= g.Spec().InfraRetries && !final:
 			st.requeue(g)
 		case st.reclaims.MayRefund(g):
@@ -260,7 +260,7 @@ func (st *stopper) settle(g *gangs.Gang) {
 	case gang.Preempting:
 		st.requeue(g)
 	case gang.Stopping:
-		st.end(g, g.Target(), g.Why())
+		st.end(g, g.TargetState(), g.Why())
 	case gang.Finishing:
 		if g.Publication().Done {
 			st.end(g, gang.Succeeded, "")
@@ -271,13 +271,13 @@ func (st *stopper) settle(g *gangs.Gang) {
 // end moves a gang that holds no GPUs to a terminal state.
 func (st *stopper) end(g *gangs.Gang, outcome gang.State, why string) {
 	if g.State().Placed() {
-		st.probes.AttemptOver(g)
+		st.probes.RecordAttemptOutcome(g)
 	}
 	if st.gangs.End(g, outcome, why) {
-		st.checkpoints.GangEnded(g)
+		st.checkpoints.HandleGangEnd(g)
 		st.gangs.WithdrawStop(g)
 		st.queue.WaiveWriters(g)
-		st.stats.Ended(g)
+		st.stats.RecordEnd(g)
 		st.retention.Add(g)
 		st.warmups.ended(g)
 	}
@@ -290,8 +290,8 @@ func (st *stopper) endQueued(g *gangs.Gang, outcome gang.State, why string) {
 
 // requeue returns a gang to its old position in the queue.
 func (st *stopper) requeue(g *gangs.Gang) {
-	st.stats.Requeued(g)
-	st.probes.AttemptOver(g)
-	st.checkpoints.Requeued(g)
+	st.stats.RecordRequeue(g)
+	st.probes.RecordAttemptOutcome(g)
+	st.checkpoints.HandleRequeue(g)
 	st.queue.Requeue(g)
 }

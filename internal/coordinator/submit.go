@@ -119,7 +119,7 @@ func (ad *admitter) checkGang(g *gangs.Gang, spec gang.Spec, in msg.SubmitReques
 	err = cmp.Or(ad.applyPolicy(g.Spec(), earlier), ad.gangs.OwnSets().Check(ad.cfg.Policy, g.Spec(), earlier), err)
 	if err == nil {
 		source := ad.gangs.ResumeSource(g, in.ResumeSources)
-		err = cmp.Or(ad.gangs.Inherit(g, source), ad.checkResume(g, source, t))
+		err = cmp.Or(ad.gangs.InheritCheckpoints(g, source), ad.checkResume(g, source, t))
 	}
 	if err != nil {
 		return gang.NameRefused(spec.Name, err)
@@ -254,7 +254,7 @@ func (ad *admitter) assignUsers(accepted []*gangs.Gang, templates map[string]msg
 		}
 		ad.gangs.AssignUser(g, user, firstUserID)
 		if newUser || newRange {
-			ad.step.Cut() // store the assignment before the gang
+			ad.step.EndBatch() // store the assignment before the gang
 		}
 	}
 }

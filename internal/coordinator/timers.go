@@ -35,7 +35,7 @@ func (c *Core) applyDueDeadlines() {
 		if g == nil {
 			continue
 		}
-		if c.gangs.Active(g.Run()) != nil {
+		if c.gangs.ActiveOfRun(g.Run()) != nil {
 			c.applyGangDeadlines(g)
 			c.step.Gangs.Set(id, c.nextGangCheck(g))
 		}
@@ -66,7 +66,7 @@ func (c *Core) nextLaneCheck(l *lanes.Lane) time.Time {
 func (c *Core) nextGangCheck(g *gangs.Gang) time.Time {
 	limit := c.step.Now().Add(maxTimerInterval)
 	switch awaited, _ := c.checkpoints.ResumeWaitReason(g); {
-	case awaited != "", slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool { return !g.Unfinished(l) || c.isUnsettled(l) }):
+	case awaited != "", slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool { return !g.HasUnfinishedMemberOn(l) || c.isUnsettled(l) }):
 	case g.AwaitsDispatch():
 		return limit
 	case g.State() == gang.Running:
@@ -85,19 +85,19 @@ func (c *Core) wakeHolders(uuids ...string) {
 // auditTimers scans all lanes and their gangs, and reports a fault if one has no timer or has missed a deadline.
 func (c *Core) auditTimers() {
 	for _, l := range c.lanes.All() {
-		if g := c.gangs.Active(l.Run()); !c.step.Lanes.Has(l.ID()) || g != nil && !c.step.Gangs.Has(g.ID()) {
-			c.step.Fault("lane %s or its gang %q has no timer", l.ID(), l.Gang())
+		if g := c.gangs.ActiveOfRun(l.Run()); !c.step.Lanes.Has(l.ID()) || g != nil && !c.step.Gangs.Has(g.ID()) {
+			c.step.ReportInternalError("lane %s or its gang %q has no timer", l.ID(), l.Gang())
 		}
 		if c.step.Lanes.Awake(l.ID()) {
 			continue
 		}
 		before := c.step.EffectCount()
 		c.applyLaneDeadlines(l)
-		if g := c.gangs.Active(l.Run()); g != nil && !c.step.Gangs.Awake(g.ID()) {
+		if g := c.gangs.ActiveOfRun(l.Run()); g != nil && !c.step.Gangs.Awake(g.ID()) {
 			c.applyGangDeadlines(g)
 		}
 		if c.step.EffectCount() != before {
-			c.step.Fault("lane %s or its gang %q missed a deadline", l.ID(), l.Gang())
+			c.step.ReportInternalError("lane %s or its gang %q missed a deadline", l.ID(), l.Gang())
 		}
 	}
 }

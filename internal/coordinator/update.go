@@ -95,16 +95,16 @@ func (ad *admitter) updatedSpec(g *gangs.Gang, u gang.Update) (gang.Spec, error)
 func (ad *admitter) replaceSpec(g *gangs.Gang, spec *gang.Spec) {
 	old := g.Spec()
 	ad.queue.Respecify(g, spec)
-	if ad.gangs.Active(g.Run()) == nil {
+	if ad.gangs.ActiveOfRun(g.Run()) == nil {
 		return
 	}
-	if run := ad.estimator.Complete(spec).ExpectedRun(); run > 0 && run != ad.estimator.Complete(old).ExpectedRun() {
+	if run := ad.estimator.WithEstimates(spec).ExpectedRun(); run > 0 && run != ad.estimator.WithEstimates(old).ExpectedRun() {
 		remaining := max(0, run-ad.engine.ProgressAt(g.ID(), ad.step.Now()))
 		ad.engine.SendLater(scheduler.Progress{ID: g.ID(), Attempt: g.Attempt(), Remaining: remaining})
 	}
 	for _, l := range g.Lanes() {
 		if spec.MaxRun != old.MaxRun && l.Connected() && l.Run() == g.Run() && l.Order() == lanes.OrderRun {
-			ad.step.Act(msg.AdmitLane{To: l.Keeper(), MaxRun: g.KeeperMaxRun()}) // other keepers get the new limit when they reconnect
+			ad.step.AddAction(msg.AdmitLane{To: l.Keeper(), MaxRun: g.KeeperMaxRun()}) // other keepers get the new limit when they reconnect
 		}
 	}
 }

@@ -92,7 +92,7 @@ func TestConfiguredLoad_TakesPrecedence(t *testing.T) {
 	}
 }
 
-func TestPlainPrograms_HaveNoLoadTime(t *testing.T) {
+func TestOrdinaryPrograms_HaveNoLoadTime(t *testing.T) {
 	w := modelWorld(t, 1)
 	w.noProtocol = true
 	w.startCold(simSpec(8, 8))
@@ -109,7 +109,7 @@ func TestCheckpointTimes_AreLearned(t *testing.T) {
 	learned := func() *gang.Checkpoint {
 		spec := *g.Spec()
 		spec.Checkpoint = new(gang.Checkpoint)
-		return w.core.estimator.Complete(&spec).Checkpoint
+		return w.core.estimator.WithEstimates(&spec).Checkpoint
 	}
 	w.until(2, "a commit", func() bool { return w.saving[g.Run()].commit != nil })
 	w.tickFor(3 * time.Second)

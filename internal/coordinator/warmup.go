@@ -37,19 +37,21 @@ func (w *warmupAdapter) track(g *gangs.Gang) {
 
 func (w *warmupAdapter) ended(g *gangs.Gang) {
 	if isWarmupExample(g) {
-		w.planner.Succeeded(g.Spec())
+		w.planner.RecordSuccess(g.Spec())
 	}
 }
 
 // isWarmupExample reports whether the planner may copy a gang's shape for its warm-up gangs.
-func isWarmupExample(g *gangs.Gang) bool { return g.State() == gang.Succeeded && !g.IsPlainProgram() }
+func isWarmupExample(g *gangs.Gang) bool {
+	return g.State() == gang.Succeeded && !g.IsOrdinaryProgram()
+}
 
 func (w *warmupAdapter) submitted(in msg.WarmupsSubmitted) {
 	if in.Err == nil {
-		w.planner.Submitted(in.Model, "")
+		w.planner.RecordSubmission(in.Model, "")
 		return
 	}
-	isNewProblem := w.planner.Submitted(in.Model, step.Clip(in.Err.Error()))
+	isNewProblem := w.planner.RecordSubmission(in.Model, step.Clip(in.Err.Error()))
 	if isNewProblem && !errors.Is(in.Err, gang.ErrNotNow) {
 		w.step.Log("failed to submit warm-up gangs; will retry", "model", in.Model, "error", in.Err)
 	}
@@ -63,7 +65,7 @@ func warmupLane(l *lanes.Lane) warmups.Lane {
 	return warmups.Lane{
 		ID: l.ID(), Model: l.Model(), Template: l.Template(), Tenant: l.Tenant(), Reuse: l.Reuse(),
 		GPUs: len(l.GPUs()), State: l.State(), Loaded: l.Loaded(), Gang: l.Gang(), IdleUntil: l.IdleUntil(),
-		Together: l.Together(),
+		Together: l.LoadGroup(),
 	}
 }
 
@@ -103,10 +105,10 @@ func (w *warmupAdapter) exampleSpecs(yield func(*gang.Spec) bool) {
 
 // closeReason returns why an idle lane should close now, or "".
 func (w *warmupAdapter) closeReason(l *lanes.Lane) string {
-	return warmups.CloseReason(w.lanes.Outdated(l), !w.step.Now().Before(l.IdleUntil()), w.cfg.LaneIdle, func() bool {
+	return warmups.CloseReason(w.lanes.OutdatedReason(l), !w.step.Now().Before(l.IdleUntil()), w.cfg.LaneIdle, func() bool {
 		minWarm := w.engine.Model(l.Model()).MinWarm
 		reconnecting := !l.Connected() && w.step.Now().Sub(l.ConnChanged()) < l.ReconnectGrace()
-		return minWarm > 0 && !l.Resets() && (reconnecting || w.lanes.Reusable(l)) && w.planner.Keeps(warmupLane(l), minWarm, w.engine.Cluster().ModelLanes)
+		return minWarm > 0 && !l.ResetsBetweenGangs() && (reconnecting || w.lanes.Reusable(l)) && w.planner.Keeps(warmupLane(l), minWarm, w.engine.Cluster().ModelLanes)
 	})
 }
 
@@ -118,7 +120,7 @@ func (w *warmupAdapter) reconcile(end func(*gangs.Gang, gang.State, string)) {
 	w.pending = slices.DeleteFunc(w.pending, func(g *gangs.Gang) bool { return warmupGang(g).Obsolete(w.step.Now()) })
 	requests, needed := w.planner.Reconcile(w.state())
 	for _, r := range requests {
-		w.step.Act(msg.SubmitWarmups(r))
+		w.step.AddAction(msg.SubmitWarmups(r))
 	}
 	for _, g := range w.pending {
 		if g.State() == gang.Queued && !needed[g.ID()] {

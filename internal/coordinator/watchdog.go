@@ -70,8 +70,8 @@ func (wd *watchdog) handleFinding(g *gangs.Gang, f rankhealth.Finding) {
 // checkHang stops a gang that has made no progress for too long.
 func (wd *watchdog) checkHang(g *gangs.Gang) {
 	if !g.ReportsActivity() {
-		wd.handleFinding(g, wd.gangs.Watch(g).Silence(wd.step.Now(), wd.pauseReason(g)))
-	} else if f := wd.gangs.Watch(g).Inactivity(wd.step.Now(), wd.step.Now().Sub(g.RunBegan()), wd.pauseReason(g)); f.Kind == rankhealth.Hang {
+		wd.handleFinding(g, wd.gangs.Watch(g).CheckSilence(wd.step.Now(), wd.pauseReason(g)))
+	} else if f := wd.gangs.Watch(g).CheckInactivity(wd.step.Now(), wd.step.Now().Sub(g.RunBegan()), wd.pauseReason(g)); f.Kind == rankhealth.Hang {
 		f.Why += "; " + g.LastOutput()
 		wd.handleFinding(g, f)
 	}
@@ -79,7 +79,7 @@ func (wd *watchdog) checkHang(g *gangs.Gang) {
 
 // pauseReason returns the reason, if any, why a gang's ranks are expected to make no progress.
 func (wd *watchdog) pauseReason(g *gangs.Gang) rankhealth.Busy {
-	if !wd.liveness.Observed(g) || wd.liveness.SuspectMember(g) != nil && wd.liveness.InOutage() || g.WaitingForStore() != nil {
+	if !wd.liveness.HasCurrentReports(g) || wd.liveness.SuspectMember(g) != nil && wd.liveness.InOutage() || g.WaitingForStore() != nil {
 		return rankhealth.Held
 	}
 	return wd.checkpoints.Busy(g)
@@ -126,7 +126,7 @@ func (wd *watchdog) migrateSlow(g *gangs.Gang, f rankhealth.Finding) {
 // moveCost estimates the time that a migration takes.
 func (wd *watchdog) moveCost(g *gangs.Gang) time.Duration {
 	load := wd.cfg.Rules.Opening + wd.engine.Load(g.Spec().LoadKey())
-	checkpoint := wd.estimator.Complete(g.Spec()).Checkpoint
+	checkpoint := wd.estimator.WithEstimates(g.Spec()).Checkpoint
 	startTime := time.Duration(g.Times().Started-g.Times().Decided) * time.Millisecond
 	return max(load, startTime) + checkpoint.Cost + checkpoint.Restore
 }
@@ -157,7 +157,7 @@ func (wd *watchdog) stopWrongResults(g *gangs.Gang, fromStep int, ranks []int, w
 	why = fmt.Sprintf("%s; detected at step %d", why, g.FastestStep())
 	wd.gangs.DiscardResults(g, fromStep)
 	if earlierWrongAttempts >= maxWrongAttempts {
-		wd.health.ProgramBlamed(g.ID())
+		wd.health.BlameProgram(g.ID())
 		wd.gangs.KillOnStop(g)
 		wd.stopper.Fail(g, failure.Fatal, fmt.Sprintf("%s; %d earlier attempts also computed wrong results; check the program and its params", why, earlierWrongAttempts), culprit)
 		return
@@ -168,7 +168,7 @@ func (wd *watchdog) stopWrongResults(g *gangs.Gang, fromStep int, ranks []int, w
 	}
 	switch {
 	case g.Run() != run: // the quarantine has already restarted the gang
-	case wd.gangs.Active(run) != nil:
+	case wd.gangs.ActiveOfRun(run) != nil:
 		wd.stopper.Fail(g, failure.WrongResult, why, culprit)
 	case g.CauseGuessed() && culprit != nil:
 		wd.gangs.CorrectAndRefund(g, culprit, failure.WrongResult, why)
@@ -195,11 +195,11 @@ func (wd *watchdog) suspectGPUs(g *gangs.Gang, ranks []int, why string) *lanes.L
 	slices.Sort(uuids)
 	uuids = slices.Compact(uuids) // ranks can share GPUs
 	wd.nodes.AddFaults(uuids)
-	if wd.health.WrongResults(g, uuids, why) {
+	if wd.health.HandleWrongResults(g, uuids, why) {
 		wd.stopper.evacuate(uuids, gang.Quarantine{Why: why, Gang: g.ID(), Attempt: g.Attempt()})
 	} else {
 		for _, l := range suspects {
-			wd.gangs.Avoid(g, l.Node())
+			wd.gangs.AvoidNode(g, l.Node())
 		}
 	}
 	return suspects[len(suspects)-1]
@@ -232,7 +232,7 @@ func (wd *watchdog) recordSteps(l *lanes.Lane, in msg.KeeperStep) {
 
 // recordRankStep records a rank's progress out of totalSteps, and compares the rank with its peers.
 func (wd *watchdog) recordRankStep(l *lanes.Lane, run msg.Run, totalSteps int, in msg.RankStep) {
-	g := wd.gangs.Active(run)
+	g := wd.gangs.ActiveOfRun(run)
 	if g == nil {
 		return
 	}
@@ -241,15 +241,15 @@ func (wd *watchdog) recordRankStep(l *lanes.Lane, run msg.Run, totalSteps int, i
 		return
 	}
 	newest := rankhealth.Step{I: in.I, Millis: in.Millis, CRC: in.CRC, NotFinite: in.NotFinite}
-	finding := wd.gangs.Watch(g).Step(wd.step.Now(), in.Rank, totalSteps, append(slices.Clip(in.Past), newest)...)
-	if wd.gangs.FirstStep(g, in) {
-		wd.estimator.Restored(g, in.Took())
+	finding := wd.gangs.Watch(g).RecordSteps(wd.step.Now(), in.Rank, totalSteps, append(slices.Clip(in.Past), newest)...)
+	if wd.gangs.RecordFirstStep(g, in) {
+		wd.estimator.RecordRestoreTime(g, in.Took())
 		if wd.gangs.ClaimFirstStep(g) {
-			wd.stats.Stepped(g)
+			wd.stats.RecordFirstStep(g)
 		}
 	}
-	if wd.gangs.Advance(g, totalSteps, in) {
-		wd.checkpoints.StepDone(g)
+	if wd.gangs.RecordRankStep(g, totalSteps, in) {
+		wd.checkpoints.HandleStepDone(g)
 	}
 	wd.handleFinding(g, finding)
 }
@@ -277,17 +277,17 @@ func (wd *watchdog) runnerWarning(l *lanes.Lane, in msg.KeeperWarning) {
 		args = append(args, "node", wd.nodes.Name(suspect.Node()), "gpus", uuids)
 	}
 	wd.step.Log("runner warning", append(args, "message", step.Clip(in.Message))...)
-	wd.step.Act(msg.WarningMeasured{Class: in.Class})
+	wd.step.AddAction(msg.WarningMeasured{Class: in.Class})
 }
 
 // applyUnresponsiveDeadline stops a running gang on an unresponsive GPU if hang detection does not cover the gang.
 // NVML can stall while GPUs compute, so an NVML timeout alone does not stop a gang that reports progress.
 func (wd *watchdog) applyUnresponsiveDeadline(g *gangs.Gang) {
 	l := g.UnresponsiveMember()
-	if l == nil || wd.step.Now().Sub(l.Unresponsive().Since) < unresponsiveLimit {
+	if l == nil || wd.step.Now().Sub(l.UnresponsiveGPU().Since) < unresponsiveLimit {
 		return
 	}
-	if !g.ReportsActivity() && !wd.gangs.Watch(g).Bounded() && wd.pauseReason(g) != rankhealth.Held {
+	if !g.ReportsActivity() && !wd.gangs.Watch(g).CanDetectHang() && wd.pauseReason(g) != rankhealth.Held {
 		wd.stopper.Fail(g, failure.RanksStalled, "the program does not report progress", nil)
 	}
 }
@@ -306,7 +306,7 @@ func (wd *watchdog) recordSamples(in msg.GPUsSampled) {
 		}
 		sample := in.For(l.UUIDs())
 		wd.lanes.AddUtilization(l, sample.Time)
-		if g := wd.gangs.Active(l.Run()); g != nil && l.Member() < len(g.Lanes()) {
+		if g := wd.gangs.ActiveOfRun(l.Run()); g != nil && l.Member() < len(g.Lanes()) {
 			wd.watchIdle(g, l, sample)
 		}
 	}
@@ -317,24 +317,24 @@ func (wd *watchdog) recordSamples(in msg.GPUsSampled) {
 func (wd *watchdog) watchIdle(g *gangs.Gang, l *lanes.Lane, sample telemetry.Sample) {
 	w := wd.gangs.GPUWatch(g)
 	for i, other := range g.Lanes() {
-		if !g.Unfinished(other) {
-			w.Done(i)
+		if !g.HasUnfinishedMemberOn(other) {
+			w.MarkMemberDone(i)
 		}
 	}
 	if wd.mayIdle(g) {
-		w.Excuse(wd.step.Now())
+		w.ExcuseIdleness(wd.step.Now())
 	}
 	w.Observe(wd.step.Now(), l.Member(), sample)
 	timeout := wd.cfg.Policy.IdleTimeout(g.Spec())
 	switch w.Judge(wd.step.Now(), timeout.After) {
 	case telemetry.Warn:
 		wd.step.Log("gang is idle, and will be stopped at its idle timeout", "gang", g.ID(), "tenant", g.Tenant(), "idle", w.Idle(wd.step.Now()), "idle_timeout", timeout.After)
-		wd.step.Act(msg.IdleMeasured{Workload: g.Workload()})
+		wd.step.AddAction(msg.IdleMeasured{Workload: g.Workload()})
 		wd.step.Notify(g.ID())
 	case telemetry.Withdraw:
 		wd.step.Notify(g.ID())
 	case telemetry.Stop:
-		wd.step.Act(msg.IdleMeasured{Workload: g.Workload(), Stopped: true})
+		wd.step.AddAction(msg.IdleMeasured{Workload: g.Workload(), Stopped: true})
 		wd.stopper.Fail(g, failure.GPUsIdle, fmt.Sprintf("its GPUs were idle for %s", timeout), nil)
 	}
 }
@@ -344,7 +344,7 @@ func (wd *watchdog) mayIdle(g *gangs.Gang) bool {
 	switch {
 	case g.State() != gang.Running, wd.pauseReason(g) == rankhealth.Held, wd.liveness.SuspectMember(g) != nil, g.OnlyUploadsLeft(), wd.checkpoints.Uploading(g):
 		return true
-	case g.IsPlainProgram(): // a keeper that has not reconnected may be uploading
+	case g.IsOrdinaryProgram(): // a keeper that has not reconnected may be uploading
 		return !g.AllKeepersKnown() || wd.step.Now().Sub(g.RunBegan()) < wd.idleAllowance(g, g.Spec().Timeouts.Start)
 	case g.FastestStep() == 0: // the allowance restarts after a failover
 		return wd.step.Now().Sub(step.Latest(g.RunBegan(), wd.restoredAt)) < wd.idleAllowance(g, cmp.Or(g.Spec().Timeouts.Start, loadAllowance))

@@ -60,8 +60,8 @@ func TestWrongResult_QuarantinesTheGPU(t *testing.T) {
 	id := w.startLongRun(checkpointedSpec("production", 4, 4))
 	g := w.core.gangs.Get(id)
 	unhealthy := g.Lanes()[0].UUIDs()[2]
-	w.core.gangs.Committed(g, gang.Saved{Attempt: 1, Step: 102, Steps: 200}, gang.Saved{Attempt: 1, Step: 100, Steps: 200})
-	w.saved[id] = slices.Clone(g.Saved())
+	w.core.gangs.AddCommittedCheckpoints(g, gang.Saved{Attempt: 1, Step: 102, Steps: 200}, gang.Saved{Attempt: 1, Step: 100, Steps: 200})
+	w.saved[id] = slices.Clone(g.SavedCheckpoints())
 	w.reportRankSteps(id, 101, 200, unchanged)
 	w.reportRankSteps(id, 102, 200, func(r int, s *msg.RankStep) { s.CRC = uint32(btoi(r == 2)) })
 	if got := w.quarantinedGPUs(); !slices.Equal(got, []string{unhealthy}) {
@@ -73,8 +73,8 @@ func TestWrongResult_QuarantinesTheGPU(t *testing.T) {
 	w.restart(2)
 	w.until(2, "the gang runs again", func() bool { return w.state(id) == gang.Running })
 	g = w.core.gangs.Get(id)
-	if g.Resumed() == nil || g.Resumed().Step != 100 || slices.Contains(g.Lanes()[0].UUIDs(), unhealthy) {
-		t.Errorf("the gang resumes from %+v on %v", g.Resumed(), g.Lanes()[0].UUIDs())
+	if g.ResumeCheckpoint() == nil || g.ResumeCheckpoint().Step != 100 || slices.Contains(g.Lanes()[0].UUIDs(), unhealthy) {
+		t.Errorf("the gang resumes from %+v on %v", g.ResumeCheckpoint(), g.Lanes()[0].UUIDs())
 	}
 	for _, n := range w.core.View().Nodes() {
 		for _, gpu := range n.GPUs {
@@ -165,13 +165,13 @@ func TestQuarantine_MovesTheRunningGang(t *testing.T) {
 	id := w.startLongRun(checkpointedSpec("production", 4, 4))
 	g := w.core.gangs.Get(id)
 	w.reportRankSteps(id, 900, 1000, unchanged)
-	w.core.gangs.Committed(g, gang.Saved{Attempt: 1, Step: 900, Steps: 1000})
+	w.core.gangs.AddCommittedCheckpoints(g, gang.Saved{Attempt: 1, Step: 900, Steps: 1000})
 	unhealthy := g.Lanes()[0].UUIDs()[1]
 	w.core.stopper.isolate([]string{unhealthy}, gang.Quarantine{Why: "it is wrong", Gang: "sea-00000000", Attempt: 1})
 	w.send(msg.Tick{})
 	w.until(1, "the gang runs again", func() bool { return g.Attempt() == 2 && w.state(id) == gang.Running })
-	if a := g.Attempts()[0]; slices.Contains(g.Lanes()[0].UUIDs(), unhealthy) || g.Resumed() != nil || !mentions(a.Why, "member 0", "client-0", "it is wrong") {
-		t.Errorf("the gang runs on %v and resumed from %+v; attempt 1 is recorded as %+v", g.Lanes()[0].UUIDs(), g.Resumed(), a)
+	if a := g.Attempts()[0]; slices.Contains(g.Lanes()[0].UUIDs(), unhealthy) || g.ResumeCheckpoint() != nil || !mentions(a.Why, "member 0", "client-0", "it is wrong") {
+		t.Errorf("the gang runs on %v and resumed from %+v; attempt 1 is recorded as %+v", g.Lanes()[0].UUIDs(), g.ResumeCheckpoint(), a)
 	}
 }
 

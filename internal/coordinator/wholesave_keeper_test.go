@@ -105,10 +105,10 @@ func (c *saveCase) scan(k *saveKeeper) {
 
 func (c *saveCase) collect(k *saveKeeper) {
 	requests := c.OnSignal && !k.order.Passive
-	s := savedir.Status{Waiting: k.node.Busy(c.now, k.disk.isOpen)}
+	s := savedir.Status{Waiting: k.node.BusyReason(c.now, k.disk.isOpen)}
 	if s.Waiting == "" {
 		if requests && !k.signalled {
-			k.node.Request(c.now, func(*savedir.Dir) int { return 1 })
+			k.node.MarkRequested(c.now, func(*savedir.Dir) int { return 1 })
 			k.signalled = true
 			c.requested = true
 		}

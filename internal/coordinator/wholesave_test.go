@@ -53,7 +53,7 @@ func TestWholeSaves_RestoreWithoutAMarkerShowsItsEvidence(t *testing.T) {
 		c.until(2, "the commit", func() bool { return g.NewestCheckpoint() != nil })
 		c.transition(func() { c.core.stopper.Preempt(g, scheduler.Stop{Cause: scheduler.Spot}, scheduler.Hard) })
 		c.until(2, "the next attempt", func() bool { return g.Attempt() == 2 && g.State() == gang.Running })
-		if evidence := g.Resumed().Evidence; torn != (lag > 0) || (evidence == gang.Assumed) != torn {
+		if evidence := g.ResumeCheckpoint().Evidence; torn != (lag > 0) || (evidence == gang.Assumed) != torn {
 			t.Errorf("lag %v: torn is %t, and the checkpoint is %s", lag, torn, evidence)
 		}
 		if warning := g.Record().OutputWarning; warning != "" {
@@ -220,8 +220,8 @@ func (c *saveCase) followAttempt() {
 	c.nextAt = c.now.Add(upTo(c.rng, c.Gap) + 2*time.Second)
 	c.save = 0
 	var trees []checkpoint.Tree
-	if g.Resumed() != nil {
-		trees = c.stored[*g.Resumed()]
+	if g.ResumeCheckpoint() != nil {
+		trees = c.stored[*g.ResumeCheckpoint()]
 	}
 	for member, l := range g.Lanes() {
 		c.members = append(c.members, c.newKeeper(member, c.keepers[l.ID()], trees))

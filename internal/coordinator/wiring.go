@@ -66,7 +66,7 @@ func (c *Core) createComponents() {
 	c.queue = gangs.NewQueue(c.step, c.engine, c.gangs, c.templates, c.demand)
 	c.results = gangs.NewPublisher(c.step, c.gangs)
 	c.caches = caches.New(c.step, c.engine, c.nodes, cfg.Weights, c.gangs.StateOf)
-	c.caches.Lacks = c.templateNodes.Lacks
+	c.caches.Lacks = c.templateNodes.MissingFeature
 	c.lanes = lanes.NewPool(lanes.Config{Fence: cfg.Fence, Lease: cfg.Lease, LaneIdle: cfg.LaneIdle},
 		c.step, c.engine, c.gangs, c.templates, c.caches, c.ledger, func(node string) float64 { return c.pools.HourlyPrice(node) })
 	c.estimator = estimates.New(c.step, c.engine, cfg.Fence)
@@ -146,10 +146,10 @@ func (c *Core) nodeHooks() nodes.Hooks {
 		Changed: func(spec cluster.Spec) {
 			c.maintenance.CoverNewNode(spec.ID, spec.Name)
 			c.engine.Report(scheduler.NodeSet{Node: spec}, "update node")
-			c.caches.NodeChanged(spec)
-			c.namedNodes.NodeChanged(spec)
-			c.checks.NodeChanged(spec.ID)
-			c.pools.NodeChanged(spec.ID)
+			c.caches.HandleNodeChange(spec)
+			c.namedNodes.HandleNodeChange(spec)
+			c.checks.HandleNodeChange(spec.ID)
+			c.pools.HandleNodeChange(spec.ID)
 			for _, gpu := range spec.GPUs {
 				c.wakeHolders(gpu.UUID)
 			}

@@ -85,7 +85,7 @@ type world struct {
 	// writesVolume and onNFS apply to all keepers: whether they can write to a volume, and whether that volume is on
 	// a file server.
 	writesVolume, onNFS bool
-	// noProtocol is true if gangs run plain programs, which report no steps.
+	// noProtocol is true if gangs run ordinary programs, which report no steps.
 	noProtocol bool
 	// neverResets is true if the template prevents the reset of a lane.
 	neverResets bool

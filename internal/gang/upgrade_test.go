@@ -20,7 +20,7 @@ func roundTrip(t *testing.T, r Record) *Record {
 }
 
 // The reasons have the wording of release 0.1.
-func TestDecode_RemovesOtherGangsFromReasons(t *testing.T) {
+func TestDecode_RemovesIDsOfCompetingGangsFromReasons(t *testing.T) {
 	for _, c := range []struct{ stored, want string }{
 		{"preempted, to make room for gang theirs-00000000 (tier interactive, 8 GPUs)", "preempted, to make room for another gang (tier interactive, 8 GPUs)"},
 		{"lane x on n runs attempt 2 of gang theirs-00000000, and nobody ordered that", "lane x on n runs attempt 2 of another gang, and nobody ordered that"},

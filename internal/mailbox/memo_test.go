@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestMemo_SharesACallForItsLifetime(t *testing.T) {
+func TestMemo_CachesAResultUntilItExpiresOrIsEvicted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		memo := NewMemo[string, int](1, time.Minute)
 		calls := 0

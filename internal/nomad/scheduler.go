@@ -20,8 +20,8 @@ func (c *Client) CheckScheduler(ctx context.Context) (warnings []string, err err
 		return []string{"Nomad has no scheduler configuration yet: no leader was elected"}, nil
 	}
 	for _, p := range []struct {
-		enabled          bool
-		kind, flag, also string
+		enabled                  bool
+		kind, flag, extraWarning string
 	}{
 		{config.PreemptionConfig.BatchSchedulerEnabled, "batch", "-preempt-batch-scheduler",
 			fmt.Sprintf(", and lanes may stop other jobs of priority %d or less", lanePriority-preemptionPriorityGap)},
@@ -32,7 +32,7 @@ func (c *Client) CheckScheduler(ctx context.Context) (warnings []string, err err
 		if p.enabled {
 			warnings = append(warnings, fmt.Sprintf(
 				"Nomad lets %s jobs preempt: those of priority %d or more may stop single members of gangs%s: run `nomad operator scheduler set-config %s=false`",
-				p.kind, lanePriority+preemptionPriorityGap, p.also, p.flag))
+				p.kind, lanePriority+preemptionPriorityGap, p.extraWarning, p.flag))
 		}
 	}
 	if config.RejectJobRegistration {

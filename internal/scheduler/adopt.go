@@ -53,11 +53,11 @@ func (ev Adopt) apply(e *Engine) error {
 		r.Unconfirmed = true
 		r.Cold = pending.Shape.LoadMatters
 	}
-	r.Estimate = contract.ExtendByAge(r.Spec, r.Estimate, r.Progress(e.state.Now))
-	r.End = r.NextEnd(e.state.Now)
+	r.Estimate = contract.ExtendByAge(r.Spec, r.Estimate, r.CompletedRunTime(e.state.Now))
+	r.End = r.ExtendEndPast(e.state.Now)
 	if ev.Ending {
 		r.Stop = &Stop{ID: r.ID, Attempt: r.Attempt, Mode: Hard}
-		r.End = r.NextEnd(e.state.Now)
+		r.End = r.ExtendEndPast(e.state.Now)
 	}
 	for i, member := range ev.Held {
 		e.state.Runs.Occupy(Seat{ID: g.ID, Attempt: g.Attempt, Member: member}, r, holdings[i], r.End)

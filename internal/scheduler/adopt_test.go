@@ -191,8 +191,8 @@ func TestStop_OverdueDoesNotPostponeReservations(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if at, ok := e.Next(); !ok || !at.After(now) || at.After(now.Add(state.StopOverdue)) {
-		t.Errorf("Next() = %s, %t, want a time within StopOverdue after %s", at, ok, now)
+	if at, ok := e.Next(); !ok || !at.After(now) || at.After(now.Add(state.OverdueStopExtension)) {
+		t.Errorf("Next() = %s, %t, want a time within OverdueStopExtension after %s", at, ok, now)
 	}
 }
 
@@ -259,7 +259,7 @@ func TestEnding_RunIsNotAVictim(t *testing.T) {
 	old.Spec.Tier = "background"
 	e := newTestEngine(t, now, Submit{old}, Ending{"old", 1})
 	out, err := e.Apply(Submit{testGang("new", 2, 8)}, now)
-	if err != nil || len(out) != 2 || out[0] != (Reserve{ID: "new", Start: now.Add(state.StopOverdue)}) {
+	if err != nil || len(out) != 2 || out[0] != (Reserve{ID: "new", Start: now.Add(state.OverdueStopExtension)}) {
 		t.Errorf("decided %+v, %v", out, err)
 	}
 	if _, err := e.Apply(Ending{"old", 2}, now); err == nil {

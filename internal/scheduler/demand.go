@@ -58,7 +58,7 @@ type GangDemand struct {
 func (e *Engine) Demand(now time.Time) Demand {
 	d := Demand{Cluster: e.state.Cluster, Require: e.state.Config.Require, Running: make([]GangDemand, 0, len(e.state.Runs.ByEnd))}
 	for _, r := range e.state.Runs.ByArrival() {
-		done := r.Progress(now)
+		done := r.CompletedRunTime(now)
 		estimate := contract.ExtendPast(r.Estimate, done)
 		g := demandOf(r.ID, r.Spec, r.Tier, r.Shape)
 		g.GPUs = r.Size.GPUs()

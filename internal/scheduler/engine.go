@@ -85,7 +85,7 @@ func (e *Engine) Decide() []Decision {
 	e.state.ResolveShapes()
 	e.state.Cluster.RefreshTight()
 	e.state.ExtendOverruns()
-	e.state.ExtendGuesses()
+	e.state.ExtendGuessedEnds()
 	reserve.RenewLoans(e.state)
 	admit.PruneDisplaced(e.state.Queue, e.state.Now)
 	e.completePlans()

@@ -251,7 +251,7 @@ func (ev Progress) apply(e *Engine) error {
 	}
 	before := r.End
 	r.EstimateFromProgress = true
-	r.Estimate = r.Progress(e.state.Now) + time.Duration(min(float64(ev.Remaining)*r.Rate, float64(gang.MaxDuration)))
+	r.Estimate = r.CompletedRunTime(e.state.Now) + time.Duration(min(float64(ev.Remaining)*r.Rate, float64(gang.MaxDuration)))
 	e.state.Runs.Reestimate(r, e.state.Now)
 	if r.End.After(before) {
 		e.state.Step.RecordOverrun(r)

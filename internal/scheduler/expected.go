@@ -34,7 +34,7 @@ func (e *Engine) ExpectedTimes(id gang.ID, now time.Time) (starts, ends, protect
 // size and a relative speed of 1. It returns 0 if the gang is not running. now must not be before the last event.
 func (e *Engine) ProgressAt(id gang.ID, now time.Time) time.Duration {
 	if r := e.state.Runs.ByID[id]; r != nil {
-		return r.Progress(now)
+		return r.CompletedRunTime(now)
 	}
 	return 0
 }

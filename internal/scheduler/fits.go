@@ -70,9 +70,9 @@ func (e *Engine) Check(s gang.Spec) (perNode int, err error) {
 // Load returns the load time of a gang.Spec.LoadKey: the measured one, or else the configured one.
 func (e *Engine) Load(key string) time.Duration { return e.state.Models.Load(key) }
 
-// Wake returns the wake time of a gang.Spec.LoadKey: the measured one, or else the configured one.
+// WakeTime returns the wake time of a gang.Spec.LoadKey: the measured one, or else the configured one.
 // If it is 0, the engine assumes AssumedWake.
-func (e *Engine) Wake(key string) time.Duration { return e.state.Models.KnownWake(key) }
+func (e *Engine) WakeTime(key string) time.Duration { return e.state.Models.KnownWake(key) }
 
 // MayStarve returns the tiers whose gangs may wait forever, because they have a higher tier above them and no min_share.
 func MayStarve(tiers []Tier) []string {

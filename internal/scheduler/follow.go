@@ -220,7 +220,7 @@ func (f *Follower) preload(d Preload) error {
 	if n == nil || n.Lane(gpus) == nil || !n.Lane(gpus).CanSwitchTo(d.Model, gpus) {
 		return fmt.Errorf("cannot preload model %s: node %s has no lane for it on GPUs %v", gang.ModelOfLaneKey(d.Model), d.Place.Node, d.Place.GPUs)
 	}
-	(&preload.PreloadRound{Preloader: f.e.preloader}).Order(n, n.Lane(gpus), d.Model, d.Evict)
+	(&preload.PreloadRound{Preloader: f.e.preloader}).EmitPreload(n, n.Lane(gpus), d.Model, d.Evict)
 	return nil
 }
 
@@ -314,7 +314,7 @@ func (f *Follower) recordOvertaking() {
 	for _, r := range f.e.state.Step.Started {
 		for _, pending := range f.reserved {
 			if r.Backfilled && pending.Reservation != nil {
-				r.Overtake(pending)
+				r.RecordOvertaking(pending)
 			}
 		}
 	}

@@ -242,7 +242,7 @@ func TestWake_MeasuredConfiguredOrAssumed(t *testing.T) {
 	h := warmHarness(t, 0, 0)
 	check := func(known, assumed time.Duration) {
 		t.Helper()
-		if k, a := h.e.Wake(familyKey("a")), h.e.state.Models.Wake(familyKey("a")); k != known || a != assumed {
+		if k, a := h.e.WakeTime(familyKey("a")), h.e.state.Models.WakeTime(familyKey("a")); k != known || a != assumed {
 			t.Errorf("known %s and assumed %s, want %s and %s", k, a, known, assumed)
 		}
 	}

@@ -213,7 +213,7 @@ func (p passRunner) startGang(pending *state.Pending, placed *placement.Result, 
 	r := p.scheduler.start(pending, placed, phase, reserve.LoanFor(p.Pass, pending, placed))
 	for _, res := range p.Engine.Calendar.All() {
 		if holder := p.Engine.Queue.Holder(res); holder != nil {
-			r.Overtake(holder)
+			r.RecordOvertaking(holder)
 		}
 	}
 	p.RecordAction()

@@ -50,7 +50,7 @@ func (e *Engine) planIsViable(p *state.Plan, pending *state.Pending, r *state.Ru
 	size := p.Target.Size
 	leaving := pending == nil || slices.ContainsFunc(p.Victims, func(v *state.Run) bool { return v.HeldSeats > 0 })
 	if pending == nil {
-		pending = r.Requeued(e.state.Now)
+		pending = r.AsRequeued(e.state.Now)
 	} else if pending.Plan == nil { // The gang was requeued, so it may now avoid a failed node or have fewer sizes.
 		size.Avoid = pending.Avoid
 		size.Within = pending.Sizes[0].Within
@@ -151,7 +151,7 @@ func (e *Engine) inherit(pending *state.Pending, last *state.Run) {
 	pending.UploadTime = cmp.Or(pending.UploadTime, last.UploadTime)
 	pending.Lost = protect.LostBy(last, pending.Gang, e.state.Now)
 	if pending.Lost > 0 && !last.EstimateFromProgress { // The gang lost work, so its checkpoint understates how long it ran.
-		pending.Estimate = max(last.Estimate, contract.EstimateOf(pending.Spec, last.Progress(e.state.Now)))
+		pending.Estimate = max(last.Estimate, contract.EstimateOf(pending.Spec, last.CompletedRunTime(e.state.Now)))
 		pending.SetShape(pending.Shape)
 	}
 	if last.Stop != nil && last.Stop.Cause == Preempted {

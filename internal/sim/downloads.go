@@ -100,7 +100,7 @@ func (d *downloads) track(j *job) []string {
 	}
 	d.wake()
 	sets := d.stager.Track(d.world.clock(), j.ID, &gang.Spec{GPUs: j.Spec.GPUs, Derived: gang.Derived{Pins: gang.Pins{d.models[j.Spec.Model].pin}}})
-	d.world.queueEvents(d.stager.Events()...)
+	d.world.queueEvents(d.stager.TakeEvents()...)
 	return sets
 }
 
@@ -165,7 +165,7 @@ func (d *downloads) stepBefore(eventAt time.Duration, hasEvent bool, end time.Du
 	}
 	w.advance(at)
 	d.nextTick = at + network.Tick
-	if d.network.Step(at, func(node string, r weights.Report) { d.stager.Report(w.clock(), node, r) }) > 0 {
+	if d.network.Step(at, func(node string, r weights.Report) { d.stager.ApplyReport(w.clock(), node, r) }) > 0 {
 		d.wake()
 	}
 	d.prefetches = slices.DeleteFunc(d.prefetches, func(m config.StoredModel) bool {
@@ -177,7 +177,7 @@ func (d *downloads) stepBefore(eventAt time.Duration, hasEvent bool, end time.Du
 	for _, o := range d.stager.Plan(w.clock()).Orders {
 		d.network.Order(o.Node, o.Order)
 	}
-	w.queueEvents(d.stager.Events()...)
+	w.queueEvents(d.stager.TakeEvents()...)
 	return true
 }
 

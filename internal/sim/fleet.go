@@ -185,7 +185,7 @@ func (f *fleet) prefetch(plan capacity.Plan) {
 	}
 	for _, p := range f.prefetches {
 		if m, stored := d.models[p.model]; stored && !f.world.nodes[p.node].down {
-			d.stager.Tree().Want(f.world.clock(), p.node, m.pin.Digest, m.pin.Bytes)
+			d.stager.Tree().RequestDownload(f.world.clock(), p.node, m.pin.Digest, m.pin.Bytes)
 		}
 	}
 	f.prefetches = nil

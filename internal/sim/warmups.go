@@ -63,7 +63,7 @@ func (mw *minWarm) recordSuccess(a *attempt) {
 	if spec.GPUsPerNode == 0 { // fill in the member size, as the agent does on submission
 		spec.GPUsPerNode = len(a.members[0].GPUs)
 	}
-	mw.planner.Succeeded(&spec)
+	mw.planner.RecordSuccess(&spec)
 }
 
 // notifyChange schedules the planner if a model's min_warm applies, and reports whether it applies.
@@ -154,5 +154,5 @@ func (mw *minWarm) submit(r warmups.Request) {
 		w.emit(id, WarmupSubmitted{r.Spec.Model, r.Spec.Tier, r.Spec.GPUs, r.Spec.Template})
 		w.submit(j, time.Time{})
 	}
-	mw.planner.Submitted(r.Spec.Model, "")
+	mw.planner.RecordSubmission(r.Spec.Model, "")
 }

@@ -138,7 +138,7 @@ func keeperInput(from msg.Keeper, r *linkpb.KeeperReport) msg.Input {
 		return parkingReport(from, r.Parking)
 	case *linkpb.KeeperReport_Accepted:
 		m := r.Accepted
-		return msg.KeeperAccepted{Keeper: from, Run: runOf(m.Gang, m.Attempt), MasterPort: int(m.MasterPort), Mute: m.Mute,
+		return msg.KeeperAccepted{Keeper: from, Run: runOf(m.Gang, m.Attempt), MasterPort: int(m.MasterPort), OrdinaryProgram: m.Mute,
 			KillGrace: programWait(m.KillGraceMillis), RshTicket: string(m.RshTicket[:min(len(m.RshTicket), maxTicketBytes)])}
 	case *linkpb.KeeperReport_Stage:
 		m := r.Stage
@@ -159,7 +159,7 @@ func keeperInput(from msg.Keeper, r *linkpb.KeeperReport) msg.Input {
 		return msg.KeeperCommitted{Keeper: from, Run: runOf(m.Gang, m.Attempt), Step: int(m.Step), Err: m.Error}
 	case *linkpb.KeeperReport_Prefetched:
 		m := r.Prefetched
-		return msg.KeeperPrefetched{Keeper: from, Run: runOf(m.Gang, m.Attempt), Err: m.Error, Unusable: m.Unusable, Damaged: m.Damaged, BadInput: m.BadInput}
+		return msg.KeeperPrefetched{Keeper: from, Run: runOf(m.Gang, m.Attempt), Err: m.Error, CheckpointUnusable: m.Unusable, CheckpointDamaged: m.Damaged, BadInput: m.BadInput}
 	case *linkpb.KeeperReport_CheckpointProgress:
 		return msg.KeeperCheckpointProgress{Keeper: from, Run: runOf(r.CheckpointProgress.Gang, r.CheckpointProgress.Attempt)}
 	case *linkpb.KeeperReport_Activity:

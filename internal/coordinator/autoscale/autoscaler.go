@@ -99,15 +99,15 @@ func (a *Autoscaler) Reload(config capacity.Config) {
 	}
 }
 
-// NomadListed records that Nomad has sent its full state, which planning requires.
-func (a *Autoscaler) NomadListed() {
+// MarkNomadListed records that Nomad has sent its full state, which planning requires.
+func (a *Autoscaler) MarkNomadListed() {
 	if a.listedAt.IsZero() {
 		a.listedAt = a.step.Now()
 	}
 }
 
-// NodeChanged handles a node that the engine has added, updated or removed.
-func (a *Autoscaler) NodeChanged(id string) {
+// HandleNodeChange handles a node that the engine has added, updated or removed.
+func (a *Autoscaler) HandleNodeChange(id string) {
 	a.updateCeiling(id)
 	a.updateSpot(id)
 }
@@ -216,7 +216,7 @@ func (a *Autoscaler) prefetch(node string, models []capacity.Model) {
 		}
 		freeBytes -= pins.Bytes()
 		for _, pin := range pins {
-			a.caches.Want(a.step.Now(), node, pin)
+			a.caches.RequestDownload(a.step.Now(), node, pin)
 		}
 	}
 }

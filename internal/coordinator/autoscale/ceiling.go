@@ -52,7 +52,7 @@ func (a *Autoscaler) updateCeiling(id string) {
 		err = a.ceiling.RemoveNode(id)
 	}
 	if err != nil {
-		a.step.Fault("update node %s for admission: %w", id, err)
+		a.step.ReportInternalError("update node %s for admission: %w", id, err)
 	}
 }
 

@@ -14,9 +14,9 @@ const (
 	restrictOp  = "restrict gangs to on-demand nodes" // names the operation in error messages
 )
 
-// Enqueued keeps a new gang with a near deadline off spot nodes until the next plan. Otherwise the gang could start
+// HandleEnqueued keeps a new gang with a near deadline off spot nodes until the next plan. Otherwise the gang could start
 // on a free spot node before the planner has seen it.
-func (a *Autoscaler) Enqueued(g scheduler.Gang) {
+func (a *Autoscaler) HandleEnqueued(g scheduler.Gang) {
 	if at := g.Spec.DeadlineMillis; at > 0 && a.AvoidsSpot(a.step.Now(), time.UnixMilli(at), max(0, g.Spec.ExpectedRun()-g.Done)) {
 		a.restricted[g.ID] = true
 	}

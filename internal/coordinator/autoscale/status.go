@@ -31,9 +31,9 @@ func nodesWouldHelp(code client.WaitCode) bool {
 	return code != client.WaitHeld && code != client.WaitQuota && code != client.WaitVictims && code != client.WaitUploading
 }
 
-// Provisions reports whether a pending gang is waiting for nodes that have been ordered. If the gang has a
+// IsProvisioningFor reports whether a pending gang is waiting for nodes that have been ordered. If the gang has a
 // reservation, those nodes must be expected before the reserved GPUs are free. code is the engine's wait code.
-func (a *Autoscaler) Provisions(g *gangs.Gang, code client.WaitCode) bool {
+func (a *Autoscaler) IsProvisioningFor(g *gangs.Gang, code client.WaitCode) bool {
 	ready := a.Current().Waits[g.ID()].Ready
 	if ready.IsZero() || !nodesWouldHelp(code) {
 		return false
@@ -51,7 +51,7 @@ func (a *Autoscaler) Explain(g *gangs.Gang, reason *ganginfo.WaitReason) {
 	reserved := reason.StartsInMillis > 0
 	left := wait.Ready.Sub(a.step.Now())
 	switch {
-	case a.Provisions(g, reason.Code):
+	case a.IsProvisioningFor(g, reason.Code):
 		*reason = ganginfo.WaitReason{Code: client.WaitProvisioning, Detail: wait.Reason}
 		if left <= time.Second { // once a node is late, the planner keeps expecting it within the next second
 			reason.Detail += ", but are taking longer than expected"

@@ -19,12 +19,12 @@ import (
 // exit first.
 const spooledWait, interruptedWait = 3 * time.Second, gang.MaxKillTimeout + 10*time.Second
 
-// OutputSpooled suspends the scale-in of a lane's node, because the keeper has spooled files there.
-func (a *Autoscaler) OutputSpooled(l *lanes.Lane) { a.expectUpload(l.Node(), spooledWait) }
+// HandleOutputSpooled suspends the scale-in of a lane's node, because the keeper has spooled files there.
+func (a *Autoscaler) HandleOutputSpooled(l *lanes.Lane) { a.expectUpload(l.Node(), spooledWait) }
 
-// LaneInterrupted suspends the scale-in of a lane's node, because a lane that ends without its keeper's report may
+// HandleLaneInterrupted suspends the scale-in of a lane's node, because a lane that ends without its keeper's report may
 // leave files there.
-func (a *Autoscaler) LaneInterrupted(l *lanes.Lane) {
+func (a *Autoscaler) HandleLaneInterrupted(l *lanes.Lane) {
 	if g := a.gangs.Get(l.Gang()); g != nil && g.Spec().Video == "" && l.Allocation() != "" && l.State() != gang.LaneClosed {
 		a.expectUpload(l.Node(), interruptedWait)
 	}
@@ -53,7 +53,7 @@ func (a *Autoscaler) holdNodes(poolNodes []capacity.Node) {
 		if n.Uploading && !n.Ineligible && a.holdSentAt[n.ID].IsZero() && needsHold(a.nodes.Observe(n.ID)) {
 			a.holdSentAt[n.ID] = a.step.Now()
 			a.step.Log("keeping a node until its failed uploads end", "node", a.nodes.Name(n.ID), "pool", n.Pool)
-			a.step.Act(msg.HoldNode{Node: n.ID})
+			a.step.AddAction(msg.HoldNode{Node: n.ID})
 		}
 	}
 }

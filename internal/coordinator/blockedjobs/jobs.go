@@ -60,8 +60,8 @@ func (t *Tracker) Set(groups []msg.BlockedGroup) {
 	t.expires = t.step.Now().Add(blockedJobsTTL)
 }
 
-// Yield closes idle lanes if that lets Nomad place a blocked group. Each call examines at most one group.
-func (t *Tracker) Yield(closeIdle func(l *lanes.Lane, why string)) {
+// YieldIdleLanes closes idle lanes if that lets Nomad place a blocked group. Each call examines at most one group.
+func (t *Tracker) YieldIdleLanes(closeIdle func(l *lanes.Lane, why string)) {
 	if t.step.Now().After(t.expires) {
 		t.groups = nil
 	}

@@ -81,7 +81,7 @@ func (n *Caches) bind(h *hostCache, node string) {
 	h.node = node
 	if node != "" {
 		n.byNode[node] = h
-		n.Report(n.step.Now(), node, h.Report)
+		n.ApplyReport(n.step.Now(), node, h.Report)
 	}
 }
 
@@ -97,7 +97,7 @@ func (n *Caches) Disconnect(uuids []string) {
 
 // Flush reports the nodes that have gained or lost a version to the engine.
 func (n *Caches) Flush() {
-	for _, ev := range n.Events() {
+	for _, ev := range n.TakeEvents() {
 		n.engine.Report(ev, "report cached weights to scheduler")
 	}
 }
@@ -107,11 +107,11 @@ func (n *Caches) nodeOfCache(h *hostCache) string {
 	if n.nodes.Silent(h.UUIDs) {
 		return ""
 	}
-	return n.nodes.Current(h.UUIDs)
+	return n.nodes.LiveNodeWithGPUs(h.UUIDs)
 }
 
-// NodeChanged handles a node that may be new, silent or gone.
-func (n *Caches) NodeChanged(spec cluster.Spec) {
+// HandleNodeChange handles a node that may be new, silent or gone.
+func (n *Caches) HandleNodeChange(spec cluster.Spec) {
 	h := n.byNode[spec.ID]
 	for i := 0; h == nil && i < len(spec.GPUs); i++ {
 		h = n.byUUID[spec.GPUs[i].UUID]
@@ -131,7 +131,7 @@ func (n *Caches) Observe(in msg.CacheReported) (full bool) {
 	}
 	h, previous := n.store(in)
 	for _, m := range measureDownloads(previous, in.Report) {
-		n.step.Act(m)
+		n.step.AddAction(m)
 	}
 	n.bind(h, n.nodeOfCache(h))
 	for _, cached := range in.Report.Copies {
@@ -147,15 +147,15 @@ func (n *Caches) Observe(in msg.CacheReported) (full bool) {
 	return full
 }
 
-// Stage orders downloads, and calls fail for gangs that cannot get their weights. It does nothing while a new leader
+// StageDownloads orders downloads, and calls fail for gangs that cannot get their weights. It does nothing while a new leader
 // is reconciling, because the transfers in progress are not known yet.
-func (n *Caches) Stage(fail func(id gang.ID, why string)) {
+func (n *Caches) StageDownloads(fail func(id gang.ID, why string)) {
 	if !n.step.Deciding() {
 		return
 	}
 	plan := n.Plan(n.step.Now())
 	for _, d := range plan.Orders {
-		n.step.Act(msg.OrderDownloads{UUID: n.byNode[d.Node].UUIDs[0], Order: d.Order})
+		n.step.AddAction(msg.OrderDownloads{UUID: n.byNode[d.Node].UUIDs[0], Order: d.Order})
 	}
 	for _, id := range plan.Progressed {
 		n.step.Notify(id)

@@ -13,7 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/gang/saves"
 )
 
-// A program with protocol "none", also called a plain program, reports neither when its save is complete nor which
+// A program with protocol "none", also called an ordinary program, reports neither when its save is complete nor which
 // ranks take part. Keepers therefore report the state of their checkpoint directories, and wait at a barrier. The
 // leader releases the barrier once package saves recognizes one complete save in those reports. Only then do the
 // keepers upload the files.
@@ -179,21 +179,21 @@ func (m *Manager) advanceBarrier(g *tracked) {
 	why := s.waitingFor()
 	switch inconsistency := b.inconsistency(); {
 	case g.killedBy != 0 && why != "" && b.all(func(status *memberStatus) bool { return status.Exited }):
-		m.gangs.CheckpointFailed(g.Gang, "attempt %d was not saved: %s", g.Attempt(), g.interruption)
+		m.gangs.RecordCheckpointError(g.Gang, "attempt %d was not saved: %s", g.Attempt(), g.interruption)
 		m.retrySave(g)
 	case inconsistency != "":
-		m.gangs.CheckpointFailed(g.Gang, "checkpoint save failed: %s", inconsistency)
+		m.gangs.RecordCheckpointError(g.Gang, "checkpoint save failed: %s", inconsistency)
 		m.retrySave(g)
 	case g.cannotSaveInTime(m.step.Now()):
-		m.gangs.CheckpointFailed(g.Gang, "attempt %d was not saved%s", g.Attempt(), s.waitDetail())
+		m.gangs.RecordCheckpointError(g.Gang, "attempt %d was not saved%s", g.Attempt(), s.waitDetail())
 		m.retrySave(g)
 	case why == "":
 		m.releaseWhenQuiet(g)
 	case b.all(func(status *memberStatus) bool { return status.Exited }):
-		m.gangs.CheckpointFailed(g.Gang, "checkpoint save failed: the program exited, and %s", why)
+		m.gangs.RecordCheckpointError(g.Gang, "checkpoint save failed: the program exited, and %s", why)
 		m.retrySave(g)
 	case (g.CheckpointError() == "" || g.warnedOfNoCheckpoint()) && m.step.Now().Sub(s.began) > g.Spec().StallTimeout():
-		m.gangs.CheckpointFailed(g.Gang, "checkpoint is still incomplete: %s", why) // every write counts as progress, so a program that never stops writing would never time out
+		m.gangs.RecordCheckpointError(g.Gang, "checkpoint is still incomplete: %s", why) // every write counts as progress, so a program that never stops writing would never time out
 	}
 }
 
@@ -222,7 +222,7 @@ func (m *Manager) releaseWhenQuiet(g *tracked) {
 		m.measureSave(g, s)
 	}
 	for _, l := range g.Lanes() {
-		m.step.Act(g.saveOrder(l))
+		m.step.AddAction(g.saveOrder(l))
 	}
 }
 

@@ -91,7 +91,7 @@ func (m *Manager) SaveAndStop(target *gangs.Gang, stop scheduler.Stop) {
 // saveLast orders the attempt's last checkpoint, and reports whether one is ordered. It does not repeat the order to
 // a runner, because a second order would discard the upload in progress.
 func (m *Manager) saveLast(g *tracked) bool {
-	return !g.IsPlainProgram() && g.saving != nil && g.saving.isLast || m.save(g, true)
+	return !g.IsOrdinaryProgram() && g.saving != nil && g.saving.isLast || m.save(g, true)
 }
 
 // endGrace stops an attempt whose last checkpoint is committed, or whose grace period has expired.
@@ -136,11 +136,11 @@ func (m *Manager) CancelStop(target *gangs.Gang) {
 func (m *Manager) releaseRanks(g *tracked) {
 	if s := g.saving; s != nil && s.isLast {
 		s.isLast = false
-		if g.IsPlainProgram() { // a plain program's ranks never wait
+		if g.IsOrdinaryProgram() { // an ordinary program's ranks never wait
 			return
 		}
 		for _, l := range g.Lanes() {
-			m.step.Act(msg.SaveRun{To: l.Keeper(), Run: g.Run(), Step: s.step})
+			m.step.AddAction(msg.SaveRun{To: l.Keeper(), Run: g.Run(), Step: s.step})
 		}
 	}
 }
@@ -179,9 +179,9 @@ func (m *Manager) MigrateOffStraggler(target *gangs.Gang, why string) bool {
 	return true
 }
 
-// GPUFailed fails an attempt because a GPU of lane l has failed. If a checkpoint is being uploaded, it first waits up
+// HandleGPUFailure fails an attempt because a GPU of lane l has failed. If a checkpoint is being uploaded, it first waits up
 // to GPUFailureGrace for the checkpoint to become durable.
-func (m *Manager) GPUFailed(target *gangs.Gang, l *lanes.Lane, why string) {
+func (m *Manager) HandleGPUFailure(target *gangs.Gang, l *lanes.Lane, why string) {
 	g := m.track(target)
 	switch {
 	case g.grace.is(graceGPUFailed): // another GPU failed first
@@ -211,7 +211,7 @@ const (
 func (m *Manager) SaveAtMaxRun(target *gangs.Gang) bool {
 	g := m.track(target)
 	switch {
-	case !g.CanSave() || !g.IsPlainProgram() && !g.Spec().KeepsCheckpoints():
+	case !g.CanSave() || !g.IsOrdinaryProgram() && !g.Spec().KeepsCheckpoints():
 		return false
 	case g.mustStop() && !g.grace.requested() || g.grace.is(graceGPUFailed): // the last save has already begun, and keeps its deadline
 		g.grace.kind = graceMaxRun

@@ -34,11 +34,11 @@ func (b *saveBarrier) canSignal() bool {
 	return b.allAnswered() && b.find((*memberStatus).lacksHandler) == nil && b.find(func(status *memberStatus) bool { return status.HasHandler }) != nil
 }
 
-// suspendForFinishedMember ends a plain program's periodic checkpoints once a member has finished, because no save is
+// suspendForFinishedMember ends an ordinary program's periodic checkpoints once a member has finished, because no save is
 // complete without that member. It reports whether they have ended.
 func (m *Manager) suspendForFinishedMember(g *tracked) bool {
 	member := slices.IndexFunc(g.Lanes(), g.ProgramEnded)
-	if member < 0 || !g.IsPlainProgram() {
+	if member < 0 || !g.IsOrdinaryProgram() {
 		return false
 	}
 	if !slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool { return !g.ProgramEnded(l) }) {
@@ -54,7 +54,7 @@ func (m *Manager) suspendForFinishedMember(g *tracked) bool {
 	g.memberFinishedAt = cmp.Or(g.memberFinishedAt, m.step.Now())
 	why := fmt.Sprintf("%smember %d has finished, and a checkpoint needs all members", unsentPrefix, member)
 	if m.step.Now().Sub(g.memberFinishedAt) >= g.Spec().StallTimeout() && g.CheckpointError() != why {
-		m.gangs.CheckpointFailed(g.Gang, "%s", why)
+		m.gangs.RecordCheckpointError(g.Gang, "%s", why)
 	}
 	return true
 }
@@ -72,7 +72,7 @@ func (m *Manager) awaitHandlers(g *tracked) bool {
 		g.saving = nil
 		g.handlersReady = true
 		if g.warnedOfNoCheckpoint() || strings.HasPrefix(g.CheckpointError(), unsentPrefix) {
-			m.gangs.CheckpointFailed(g.Gang, "")
+			m.gangs.RecordCheckpointError(g.Gang, "")
 		}
 		return true
 	}
@@ -80,9 +80,9 @@ func (m *Manager) awaitHandlers(g *tracked) bool {
 	if withoutHandler == nil || b.find((*memberStatus).runsWithHandler) == nil || g.interruption != "" {
 		return false
 	}
-	overdue := !now.Before(g.saveAt) || now.Sub(g.RunBegan()) >= plainInterval && !g.signalsSuspended()
+	overdue := !now.Before(g.saveAt) || now.Sub(g.RunBegan()) >= ordinaryInterval && !g.signalsSuspended()
 	if why := step.Clip(unsentPrefix + withoutHandler.Unhandled + mixedHandlerHint); overdue && g.CheckpointError() != why {
-		m.gangs.CheckpointFailed(g.Gang, "%s", why)
+		m.gangs.RecordCheckpointError(g.Gang, "%s", why)
 	}
 	s.began = now
 	step.Postpone(&s.deadline, now.Add(g.Spec().StallTimeout()))

@@ -28,13 +28,13 @@ const collectionTime = 3 * time.Second
 
 // Queue reports changes in the checkpoints of queued gangs to the engine.
 type Queue interface {
-	CheckpointChanged(*gangs.Gang)
+	ReportCheckpointChange(*gangs.Gang)
 }
 
 // savesLocally reports whether the attempt's last save may be a local save. It may not if a node is about to go away,
 // or the gang is about to end.
 func (g *tracked) savesLocally() bool {
-	if !g.IsPlainProgram() || !g.grace.is(graceDeadline) && !g.grace.is(gracePatient) && !g.grace.is(graceStraggler) {
+	if !g.IsOrdinaryProgram() || !g.grace.is(graceDeadline) && !g.grace.is(gracePatient) && !g.grace.is(graceStraggler) {
 		return false
 	}
 	if cause := g.grace.stop.Cause; cause.Evacuates() || cause == CauseShutdown {
@@ -56,7 +56,7 @@ func (m *Manager) keepEarlierSave(g *tracked) bool {
 	return m.save(g, true)
 }
 
-// hasTimeToSave reports whether to signal a plain program that must stop within timeLeft. If the directories hold an
+// hasTimeToSave reports whether to signal an ordinary program that must stop within timeLeft. If the directories hold an
 // earlier save that is not stored yet, an interrupted save would destroy that one too. That case therefore needs a
 // safety margin.
 func (g *tracked) hasTimeToSave(timeLeft time.Duration) bool {
@@ -90,7 +90,7 @@ func (m *Manager) savedLocally(g *tracked) {
 		return
 	}
 	cause := g.grace.stop.Cause
-	m.gangs.SavedLocally(g.Gang, s.saved, cause == scheduler.Moved || cause == scheduler.Resized || cause == CauseStraggler)
+	m.gangs.RecordLocalSave(g.Gang, s.saved, cause == scheduler.Moved || cause == scheduler.Resized || cause == CauseStraggler)
 	m.uploading[g.ID()] = g
 	m.saveSucceeded(g, s)
 	m.endGrace(g, g.stopMode())
@@ -130,14 +130,14 @@ func (m *Manager) uploadOf(g *tracked, save gang.LocalSave) *upload {
 	return g.uploads[save.Attempt]
 }
 
-// UploadsReported applies a node's list of pending uploads.
-func (m *Manager) UploadsReported(node string, uploads []msg.PendingUpload) {
+// HandleUploadsReport applies a node's list of pending uploads.
+func (m *Manager) HandleUploadsReport(node string, uploads []msg.PendingUpload) {
 	for _, id := range step.SortedKeys(m.uploading) {
 		g := m.uploading[id]
 		for age, save := range g.LocalSaves() {
 			resumable := m.applyReport(g, save, node, uploads)
-			if resumable && age == 0 && m.gangs.ResumableAtHome(g.Gang) {
-				m.queue.CheckpointChanged(g.Gang)
+			if resumable && age == 0 && m.gangs.MarkResumableLocally(g.Gang) {
+				m.queue.ReportCheckpointChange(g.Gang)
 			}
 		}
 	}
@@ -180,7 +180,7 @@ func (m *Manager) CommitUploads() {
 				m.abandonLocalSave(g, save, "its upload did not end in time")
 			} else if u.needsLookup(m.step.Now()) {
 				u.lookingUp = true
-				m.step.Act(msg.CommitLocal{Gang: id, Saved: save.Saved, Members: len(save.Nodes), Fence: m.fence, Keep: g.CheckpointsToKeep()})
+				m.step.AddAction(msg.CommitLocal{Gang: id, Saved: save.Saved, Members: len(save.Nodes), Fence: m.fence, Keep: g.CheckpointsToKeep()})
 			}
 		}
 	}
@@ -192,8 +192,8 @@ func (u *upload) needsLookup(now time.Time) bool {
 	return (unknown || allStored) && !u.lookingUp && !now.Before(u.nextLookup)
 }
 
-// LocalCommitted applies the response to a CommitLocal. A node may be silent for lostAfter before its part counts as lost.
-func (m *Manager) LocalCommitted(in msg.LocalCommitted, lostAfter func(*gangs.Gang) time.Duration) {
+// HandleLocalCommitResult applies the response to a CommitLocal. A node may be silent for lostAfter before its part counts as lost.
+func (m *Manager) HandleLocalCommitResult(in msg.LocalCommitted, lostAfter func(*gangs.Gang) time.Duration) {
 	g := m.uploading[in.Gang]
 	if g == nil {
 		return
@@ -236,7 +236,7 @@ func (u *upload) recordMissing(missing []int, seenBefore time.Time) int {
 }
 
 func (m *Manager) localSaveUploaded(g *tracked, save gang.LocalSave) {
-	m.gangs.LocalSaveCommitted(g.Gang, save.Saved)
+	m.gangs.MarkLocalSaveCommitted(g.Gang, save.Saved)
 	m.gangs.SetUploadTime(g.Gang, g.sinceEndOf(save.Attempt, m.step.Now()))
 	m.uploadEnded(g)
 }
@@ -265,6 +265,6 @@ func (m *Manager) abandonLocalSave(g *tracked, save gang.LocalSave, why string) 
 func (m *Manager) uploadEnded(g *tracked) {
 	m.step.Gangs.Wake(g.ID()) // the gang's periodic checkpoints were waiting for the upload
 	m.step.Notify(g.ID())
-	m.queue.CheckpointChanged(g.Gang)
-	m.Report(g.Gang)
+	m.queue.ReportCheckpointChange(g.Gang)
+	m.ReportToEngine(g.Gang)
 }

@@ -1,7 +1,7 @@
 // Package checkpoints runs the leader's side of the checkpoint protocol. It orders saves, commits them, chooses the
 // checkpoint to resume from, and deletes checkpoints.
 //
-// A runner saves at a step that the leader names. A plain program, which has protocol "none", saves on a signal or on
+// A runner saves at a step that the leader names. An ordinary program, which has protocol "none", saves on a signal or on
 // its own schedule: see barrier.go.
 package checkpoints
 
@@ -76,7 +76,7 @@ type checkpointState struct {
 	killedBy uint64
 	// handlersReady is true once all members have reported a handler for the checkpoint signal.
 	handlersReady bool
-	// memberFinishedAt is when a member of a plain program was first found to have finished.
+	// memberFinishedAt is when a member of an ordinary program was first found to have finished.
 	memberFinishedAt time.Time
 	// completeStep is the last step whose save was found complete on the nodes' disks, or 0.
 	completeStep int
@@ -118,39 +118,39 @@ func (m *Manager) Remove(g *gangs.Gang) {
 	delete(m.uploading, g.ID())
 }
 
-// Launched resets the checkpoint state for a new attempt.
-func (m *Manager) Launched(g *gangs.Gang) {
+// ResetForAttempt resets the checkpoint state for a new attempt.
+func (m *Manager) ResetForAttempt(g *gangs.Gang) {
 	m.track(g).checkpointState = checkpointState{}
 	if strings.HasPrefix(g.CheckpointError(), unsentPrefix) { // that error was about the previous attempt's members
-		m.gangs.CheckpointFailed(g, "")
+		m.gangs.RecordCheckpointError(g, "")
 	}
 }
 
-// Stopped ends the attempt's grace period.
-func (m *Manager) Stopped(g *gangs.Gang) { m.track(g).grace = nil }
+// HandleAttemptStopped ends the attempt's grace period.
+func (m *Manager) HandleAttemptStopped(g *gangs.Gang) { m.track(g).grace = nil }
 
-// Requeued lists a requeued gang's checkpoints in the blob store if any commit was not acknowledged.
-func (m *Manager) Requeued(target *gangs.Gang) {
+// HandleRequeue lists a requeued gang's checkpoints in the blob store if any commit was not acknowledged.
+func (m *Manager) HandleRequeue(target *gangs.Gang) {
 	if g := m.track(target); len(g.committing) > 0 {
 		m.listCheckpoints(g)
 	}
 }
 
-// Restored resumes the commit, listing or deletion of a gang's checkpoints after a failover.
-func (m *Manager) Restored(g *gangs.Gang) {
+// ResumeAfterFailover resumes the commit, listing or deletion of a gang's checkpoints after a failover.
+func (m *Manager) ResumeAfterFailover(g *gangs.Gang) {
 	if len(g.LocalSaves()) > 0 {
 		m.uploading[g.ID()] = m.track(g)
 	}
-	if g.HasCheckpointData() && g.State().Placed() || g.Unlisted() != 0 && g.NeedsCheckpoints() {
+	if g.HasCheckpointData() && g.State().Placed() || g.UnlistedAttempt() != 0 && g.NeedsCheckpoints() {
 		m.listCheckpoints(m.track(g))
 	}
 	m.deleteUnneeded(g)
 }
 
-// RunsPlainProgram schedules the checkpoints of an attempt whose ranks report no steps.
-func (m *Manager) RunsPlainProgram(target *gangs.Gang) {
-	if g := m.track(target); !g.IsPlainProgram() {
-		m.gangs.RunsPlainProgram(target)
+// MarkOrdinaryProgram schedules the checkpoints of an attempt whose ranks report no steps.
+func (m *Manager) MarkOrdinaryProgram(target *gangs.Gang) {
+	if g := m.track(target); !g.IsOrdinaryProgram() {
+		m.gangs.MarkOrdinaryProgram(target)
 		g.saveAt = m.step.Now().Add(g.saveEvery())
 		g.passiveAt = m.step.Now().Add(firstPollDelay)
 		m.reportSuspension(g)

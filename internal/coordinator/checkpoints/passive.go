@@ -74,7 +74,7 @@ func (g *tracked) selfSaving() bool {
 func (m *Manager) recordOwnSave(g *tracked, at time.Time) {
 	m.markSaved(g, at)
 	s := g.saving
-	atStartup := g.OwnCheckpoint() == nil && at.Sub(g.RunBegan()) < plainInterval
+	atStartup := g.OwnCheckpoint() == nil && at.Sub(g.RunBegan()) < ordinaryInterval
 	s.saved.Unrequested = !atStartup || g.selfSaving()
 	if atStartup && s.barrier.passive {
 		g.startupStep = s.step
@@ -99,7 +99,7 @@ func (m *Manager) awaitOwnSave(g *tracked) bool {
 	}
 	overdue := g.StopRequested() || g.RanFor(m.step.Now()) >= firstSaveWithin
 	if overdue && g.NewestCheckpoint() == nil && g.CheckpointError() == "" {
-		m.gangs.CheckpointFailed(g.Gang, "%sthe program must save to GANGD_CHECKPOINT_DIR%s", noCheckpointYet, b.missingHandlerHint())
+		m.gangs.RecordCheckpointError(g.Gang, "%sthe program must save to GANGD_CHECKPOINT_DIR%s", noCheckpointYet, b.missingHandlerHint())
 	}
 	switch {
 	case g.grace != nil && !g.grace.is(gracePatient):

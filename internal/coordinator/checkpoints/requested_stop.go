@@ -80,7 +80,7 @@ func (m *Manager) saveOnRequest(g *tracked, kind graceKind, deadline time.Time) 
 // request, and the program can save again.
 func (g *tracked) needsNewerThan(s *gang.Saved) bool {
 	isLast := s != nil && s.At >= g.PendingStop().Since
-	return g.grace.requested() && g.IsPlainProgram() && !isLast && g.interruption == "" && (g.grace.adopted || g.grace.is(gracePatient))
+	return g.grace.requested() && g.IsOrdinaryProgram() && !isLast && g.interruption == "" && (g.grace.adopted || g.grace.is(gracePatient))
 }
 
 // CancelRequestedStop lets an attempt continue, unless it has another reason to stop.

@@ -29,11 +29,11 @@ type checkpointListing struct {
 func (m *Manager) listCheckpoints(g *tracked) {
 	delete(m.listRetryAt, g.ID())
 	g.listing.calls++
-	m.step.Act(msg.FindSaved{Run: m.gangs.BeginListing(g.Gang)})
+	m.step.AddAction(msg.FindSaved{Run: m.gangs.BeginListing(g.Gang)})
 }
 
-// SavedFound applies a listing. It returns the gang if its start was waiting for the listing, or nil.
-func (m *Manager) SavedFound(in msg.SavedFound) *gangs.Gang {
+// HandleListResult applies a listing. It returns the gang if its start was waiting for the listing, or nil.
+func (m *Manager) HandleListResult(in msg.SavedFound) *gangs.Gang {
 	g := m.track(m.gangs.Get(in.Run.Gang))
 	if g == nil || !g.NeedsCheckpoints() || g.listing.calls == 0 {
 		return nil
@@ -51,9 +51,9 @@ func (m *Manager) SavedFound(in msg.SavedFound) *gangs.Gang {
 	}
 	waited := g.awaitsCheckpoint()
 	g.listing.cause = ""
-	m.gangs.Committed(g.Gang, in.Saved...)
-	m.gangs.Listed(g.Gang)
-	m.Report(g.Gang)
+	m.gangs.AddCommittedCheckpoints(g.Gang, in.Saved...)
+	m.gangs.MarkCheckpointsListed(g.Gang)
+	m.ReportToEngine(g.Gang)
 	if waited {
 		return g.Gang
 	}
@@ -89,7 +89,7 @@ func (m *Manager) ResumeWaitReason(target *gangs.Gang) (why string, failing bool
 // awaitsCheckpoint reports whether a launching attempt does not know yet which checkpoint to resume from. The attempt
 // must wait: if it resumed from an older checkpoint, its first commit would delete the newer ones.
 func (g *tracked) awaitsCheckpoint() bool {
-	return g.State() == gang.Launching && (g.verification.report != "" || g.Unlisted() != 0 && g.Unlisted() < g.Attempt())
+	return g.State() == gang.Launching && (g.verification.report != "" || g.UnlistedAttempt() != 0 && g.UnlistedAttempt() < g.Attempt())
 }
 
 // A node may fail to restore a good checkpoint. A gang therefore falls back to an older checkpoint only once the
@@ -99,8 +99,8 @@ func (g *tracked) awaitsCheckpoint() bool {
 const (
 	// verificationTTL is how long the leader trusts a checkpoint that it has found intact.
 	verificationTTL = 30 * time.Minute
-	// NoFreshStart explains why a gang with resume_from fails once it has no usable checkpoint.
-	NoFreshStart = "a gang with resume_from does not start over"
+	// NoFreshStartReason explains why a gang with resume_from fails once it has no usable checkpoint.
+	NoFreshStartReason = "a gang with resume_from does not start over"
 )
 
 // checkpointVerification is the leader's latest verification of a gang's checkpoint. It is not stored: after a
@@ -111,22 +111,22 @@ type checkpointVerification struct {
 	intactAt time.Time
 }
 
-// DamageReported handles a node's report of a damaged checkpoint, and returns the attempt's stop reason. The next
+// HandleDamageReport handles a node's report of a damaged checkpoint, and returns the attempt's stop reason. The next
 // attempt starts once the leader has verified the checkpoint.
-func (m *Manager) DamageReported(target *gangs.Gang, why string) string {
+func (m *Manager) HandleDamageReport(target *gangs.Gang, why string) string {
 	g := m.track(target)
-	s := *g.Resumed()
+	s := *g.ResumeCheckpoint()
 	finding := "is intact, but a node could not read it"
 	if v := &g.verification; v.saved != s || m.step.Now().Sub(v.intactAt) >= verificationTTL {
 		*v = checkpointVerification{saved: s, report: why}
 		finding = "could not be read, so the leader verifies it"
-		m.step.Act(msg.VerifySaved{Run: g.Run(), Saved: s})
+		m.step.AddAction(msg.VerifySaved{Run: g.Run(), Saved: s})
 	}
-	return m.gangs.CheckpointFailed(target, "checkpoint at step %d %s: %s", s.Step, finding, why)
+	return m.gangs.RecordCheckpointError(target, "checkpoint at step %d %s: %s", s.Step, finding, why)
 }
 
-// SavedVerified applies a verification. It returns the gang if its start was waiting for the verification, or nil.
-func (m *Manager) SavedVerified(in msg.SavedVerified) *gangs.Gang {
+// HandleVerifyResult applies a verification. It returns the gang if its start was waiting for the verification, or nil.
+func (m *Manager) HandleVerifyResult(in msg.SavedVerified) *gangs.Gang {
 	g := m.track(m.gangs.Get(in.Run.Gang))
 	if g == nil || g.verification.report == "" || g.State().Terminal() {
 		return nil
@@ -134,17 +134,17 @@ func (m *Manager) SavedVerified(in msg.SavedVerified) *gangs.Gang {
 	v := &g.verification
 	switch {
 	case errors.Is(in.Err, msg.ErrCheckpointDamaged):
-		m.gangs.CheckpointDamaged(g.Gang, v.saved)
+		m.gangs.RecordCheckpointDamage(g.Gang, v.saved)
 		m.recordFallback(g.Gang, v.saved, v.report)
 	case in.Err != nil:
 		m.step.Log("failed to verify a checkpoint", "gang", g.ID(), "error", in.Err)
-		m.gangs.CheckpointFailed(g.Gang, "checkpoint at step %d could be neither read nor verified, and is kept: %s", v.saved.Step, v.report)
+		m.gangs.RecordCheckpointError(g.Gang, "checkpoint at step %d could be neither read nor verified, and is kept: %s", v.saved.Step, v.report)
 	default:
 		v.intactAt = m.step.Now()
-		m.gangs.CheckpointFailed(g.Gang, "checkpoint at step %d is intact, but a node could not read it: %s", v.saved.Step, v.report)
+		m.gangs.RecordCheckpointError(g.Gang, "checkpoint at step %d is intact, but a node could not read it: %s", v.saved.Step, v.report)
 	}
 	v.report = ""
-	m.gangs.CheckpointVerified(g.Gang, in.Run.Attempt)
+	m.gangs.RecordCheckpointVerification(g.Gang, in.Run.Attempt)
 	if g.State() == gang.Launching {
 		return g.Gang
 	}
@@ -158,22 +158,22 @@ func (m *Manager) recordFallback(g *gangs.Gang, from gang.Saved, why string) str
 	if previous := g.NewestCheckpoint(); previous != nil {
 		next = fmt.Sprintf("resuming from step %d", previous.Step)
 	} else if g.ResumeFrom() != "" {
-		next = "and " + NoFreshStart
+		next = "and " + NoFreshStartReason
 	}
-	return m.gangs.CheckpointFailed(g, "checkpoint at step %d is unusable, %s: %s", from.Step, next, why)
+	return m.gangs.RecordCheckpointError(g, "checkpoint at step %d is unusable, %s: %s", from.Step, next, why)
 }
 
-// Rejected classifies an attempt whose runner rejected its checkpoint on a node. If a change of size may be the
+// HandleRejection classifies an attempt whose runner rejected its checkpoint on a node. If a change of size may be the
 // cause, the gang returns to the size at which it saved.
-func (m *Manager) Rejected(g *gangs.Gang, node, why string) (failure.Kind, string) {
-	switch s, current := *g.Resumed(), g.Members().GPUs(); {
+func (m *Manager) HandleRejection(g *gangs.Gang, node, why string) (failure.Kind, string) {
+	switch s, current := *g.ResumeCheckpoint(), g.Members().GPUs(); {
 	case s.GPUs != current && slices.ContainsFunc(g.Spec().Elastic, func(size gang.Size) bool { return size.GPUs == s.GPUs }):
 		m.gangs.DisableResizing(g)
-		return "", m.gangs.CheckpointFailed(g, "checkpoint saved on %d GPUs cannot be restored on %d; resuming at the saved size with resizing disabled: %s",
+		return "", m.gangs.RecordCheckpointError(g, "checkpoint saved on %d GPUs cannot be restored on %d; resuming at the saved size with resizing disabled: %s",
 			s.GPUs, current, why)
-	case m.gangs.CheckpointRejected(g, s, node):
+	case m.gangs.RecordCheckpointRejection(g, s, node):
 		return "", m.recordFallback(g, s, why)
 	default:
-		return failure.CheckpointRejected, m.gangs.CheckpointFailed(g, "checkpoint at step %d was rejected; trying another node, if there is one: %s", s.Step, why)
+		return failure.CheckpointRejected, m.gangs.RecordCheckpointError(g, "checkpoint at step %d was rejected; trying another node, if there is one: %s", s.Step, why)
 	}
 }

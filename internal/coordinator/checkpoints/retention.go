@@ -12,9 +12,9 @@ import (
 // deleteBackoff is the delay before retrying a failed deletion.
 const deleteBackoff = time.Minute
 
-// GangEnded decides which checkpoints an ended gang keeps. They last as long as the gang's other data, or until its
+// HandleGangEnd decides which checkpoints an ended gang keeps. They last as long as the gang's other data, or until its
 // retain period has passed. Package lifetime then deletes them.
-func (m *Manager) GangEnded(target *gangs.Gang) {
+func (m *Manager) HandleGangEnd(target *gangs.Gang) {
 	g := m.track(target)
 	if !g.HasCheckpointData() {
 		return
@@ -42,7 +42,7 @@ func (m *Manager) deleteCheckpoints(id gang.ID) {
 	if g := m.gangs.Get(id); g != nil {
 		action.Keep = g.FinalCheckpoint()
 	}
-	m.step.Act(action)
+	m.step.AddAction(action)
 }
 
 // RetryDeletions repeats the failed deletions that are due.
@@ -55,14 +55,14 @@ func (m *Manager) RetryDeletions() {
 	}
 }
 
-// SavedDropped applies the result of a deletion, and schedules a retry if it failed.
-func (m *Manager) SavedDropped(in msg.SavedDropped) {
+// HandleDeletionResult applies the result of a deletion, and schedules a retry if it failed.
+func (m *Manager) HandleDeletionResult(in msg.SavedDropped) {
 	if in.Err != nil {
 		m.step.Log("failed to delete checkpoints of an ended gang; will retry", "gang", in.Gang, "error", in.Err)
 		m.deleteRetryAt[in.Gang] = m.step.Now().Add(deleteBackoff)
 		return
 	}
 	if g := m.gangs.Get(in.Gang); g != nil && g.State().Terminal() {
-		m.gangs.CheckpointsDeleted(g)
+		m.gangs.MarkCheckpointsDeleted(g)
 	}
 }

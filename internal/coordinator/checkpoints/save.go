@@ -24,8 +24,8 @@ const (
 	GPUFailureGrace = time.Second
 	// saveBackoff is the delay before retrying a failed save.
 	saveBackoff = 5 * time.Second
-	// plainInterval is the default checkpoint interval of a plain program, until its cost of saving is known.
-	plainInterval = gang.MinSaveInterval
+	// ordinaryInterval is the default checkpoint interval of an ordinary program, until its cost of saving is known.
+	ordinaryInterval = gang.MinSaveInterval
 )
 
 type savePhase int
@@ -76,7 +76,7 @@ func (m *Manager) save(g *tracked, isLast bool) bool {
 		step: step, isLast: isLast, began: m.step.Now(), shards: make([][]msg.Shard, len(g.Lanes())),
 		deadline: m.step.Now().Add(time.Duration(step-g.FastestStep())*g.StepTime() + g.Spec().StallTimeout()),
 	}
-	if g.IsPlainProgram() {
+	if g.IsOrdinaryProgram() {
 		m.gangs.CountSave(g.Gang, step)
 		g.passiveAt = time.Time{}
 		g.saving.barrier = &saveBarrier{
@@ -87,7 +87,7 @@ func (m *Manager) save(g *tracked, isLast bool) bool {
 		m.markSaved(g, m.step.Now())
 	}
 	for _, l := range g.Lanes() {
-		m.step.Act(g.saveOrder(l))
+		m.step.AddAction(g.saveOrder(l))
 	}
 	return true
 }
@@ -97,12 +97,12 @@ func (g *tracked) saveEvery() time.Duration {
 	if g.Spec().Checkpoint == nil {
 		return 0
 	}
-	if !g.IsPlainProgram() {
+	if !g.IsOrdinaryProgram() {
 		return g.Spec().Checkpoint.Every
 	}
 	every := cmp.Or(g.Spec().Checkpoint.Every, gang.SaveInterval(g.WriteTime()))
-	if g.Resumed() != nil && g.OwnCheckpoint() == nil && g.CheckpointError() != "" {
-		every = min(every, plainInterval) // save again soon: it takes two saves in one attempt to show that a file is not part of every save
+	if g.ResumeCheckpoint() != nil && g.OwnCheckpoint() == nil && g.CheckpointError() != "" {
+		every = min(every, ordinaryInterval) // save again soon: it takes two saves in one attempt to show that a file is not part of every save
 	}
 	return g.signalInterval(every)
 }
@@ -110,7 +110,7 @@ func (g *tracked) saveEvery() time.Duration {
 // stepAhead returns the first step that no rank will have completed when a save order arrives, but at most the last
 // step. It returns 0 before the first step report, and after the last step.
 func (g *tracked) stepAhead(now time.Time) int {
-	if g.IsPlainProgram() {
+	if g.IsOrdinaryProgram() {
 		if s := g.NewestCheckpoint(); s != nil { // a new leader may have found a newer checkpoint since the attempt was restored
 			return max(g.FastestStep(), s.Step) + 1
 		}
@@ -142,8 +142,8 @@ func (g *tracked) reportLag(now time.Time) time.Duration {
 	return every
 }
 
-// StepDone advances or begins a checkpoint after all ranks have completed a step.
-func (m *Manager) StepDone(target *gangs.Gang) {
+// HandleStepDone advances or begins a checkpoint after all ranks have completed a step.
+func (m *Manager) HandleStepDone(target *gangs.Gang) {
 	g := m.track(target)
 	if s := g.saving; s != nil && s.phase == saveOrdered && g.Progress().Step >= s.step {
 		m.markSaved(g, m.step.Now())
@@ -164,7 +164,7 @@ func (m *Manager) markSaved(g *tracked, at time.Time) {
 
 // savingOf returns a run's gang and its checkpoint in progress at the given step. Both are nil if there is no such checkpoint.
 func (m *Manager) savingOf(r msg.Run, step int) (*tracked, *saving) {
-	g := m.track(m.gangs.Active(r))
+	g := m.track(m.gangs.ActiveOfRun(r))
 	if g == nil || g.saving == nil || g.saving.step != step {
 		return nil, nil
 	}
@@ -174,11 +174,11 @@ func (m *Manager) savingOf(r msg.Run, step int) (*tracked, *saving) {
 // SaveMissed handles a rank that had already passed the step of a save order. It orders a save at a later step,
 // unless the save's deadline has passed.
 func (m *Manager) SaveMissed(in msg.KeeperMissed) {
-	g := m.track(m.gangs.Active(in.Run))
+	g := m.track(m.gangs.ActiveOfRun(in.Run))
 	if g == nil || g.saving == nil || in.Done < g.saving.step {
 		return
 	}
-	m.gangs.Stepped(g.Gang, in.Done, 0)
+	m.gangs.RecordFastestStep(g.Gang, in.Done, 0)
 	m.retrySave(g)
 }
 
@@ -188,7 +188,7 @@ func (m *Manager) ResendSave(target *gangs.Gang, l *lanes.Lane) {
 	switch s := g.saving; {
 	case s == nil:
 	case s.phase != saveCommitting && s.shards[l.Member()] == nil:
-		m.step.Act(g.saveOrder(l))
+		m.step.AddAction(g.saveOrder(l))
 	case s.phase == saveCommitting && l.Member() == 0:
 		m.retrySave(g)
 	}
@@ -198,10 +198,10 @@ func (m *Manager) ResendSave(target *gangs.Gang, l *lanes.Lane) {
 func (m *Manager) retrySave(g *tracked) {
 	old := g.saving
 	patient := g.grace.is(gracePatient)
-	if g.IsPlainProgram() { // an immediate retry would fail too
+	if g.IsOrdinaryProgram() { // an immediate retry would fail too
 		g.saveAt = m.step.Now().Add(g.saveEvery())
 		g.saving = nil
-		m.Report(g.Gang) // correct the engine, which may already have been notified of this save
+		m.ReportToEngine(g.Gang) // correct the engine, which may already have been notified of this save
 		g.schedulePassive(old, m.step.Now().Add(saveBackoff))
 		if g.grace != nil && !patient {
 			m.endGrace(g, scheduler.Hard)
@@ -218,8 +218,8 @@ func (m *Manager) retrySave(g *tracked) {
 	g.saveAt = m.step.Now().Add(saveBackoff)
 }
 
-// ShardsSaved records a member's shards. Once all are durable, it orders member 0 to commit them, unless the save is local.
-func (m *Manager) ShardsSaved(l *lanes.Lane, in msg.KeeperSaved) {
+// HandleShardsSaved records a member's shards. Once all are durable, it orders member 0 to commit them, unless the save is local.
+func (m *Manager) HandleShardsSaved(l *lanes.Lane, in msg.KeeperSaved) {
 	g, s := m.savingOf(in.Run, in.Step)
 	if g == nil || l.Member() >= len(s.shards) || s.phase == saveCommitting {
 		return
@@ -240,19 +240,19 @@ func (m *Manager) ShardsSaved(l *lanes.Lane, in msg.KeeperSaved) {
 	}
 	s.phase = saveCommitting
 	g.committing = append(g.committing[max(0, len(g.committing)-gang.MaxSaved+1):], s.saved)
-	m.step.Act(msg.CommitRun{
+	m.step.AddAction(msg.CommitRun{
 		To: g.Lanes()[0].Keeper(), Run: in.Run, Fence: m.fence, Saved: s.saved, Model: in.Model,
 		Shards: slices.Concat(s.shards...), AddOwn: len(s.shards[0]) == 0, Keep: g.CheckpointsToKeep(),
 	})
 }
 
-// Committed applies the result of a commit. The checkpoint counts even if another save was ordered since, or the
+// HandleCommitResult applies the result of a commit. The checkpoint counts even if another save was ordered since, or the
 // attempt has stopped.
-func (m *Manager) Committed(in msg.KeeperCommitted) {
+func (m *Manager) HandleCommitResult(in msg.KeeperCommitted) {
 	if g := m.track(m.gangs.OfRun(in.Run)); g != nil && !g.State().Terminal() {
 		if i := slices.IndexFunc(g.committing, func(s gang.Saved) bool { return s.Step == in.Step }); i >= 0 {
 			if in.Err == "" {
-				m.gangs.Committed(g.Gang, g.committing[i])
+				m.gangs.AddCommittedCheckpoints(g.Gang, g.committing[i])
 			}
 			g.committing = slices.Delete(g.committing, i, i+1)
 		}
@@ -263,7 +263,7 @@ func (m *Manager) Committed(in msg.KeeperCommitted) {
 	}
 	if in.Err != "" {
 		m.step.Log("checkpoint failed", "gang", g.ID(), "attempt", in.Run.Attempt, "step", in.Step, "error", in.Err)
-		m.gangs.CheckpointFailed(g.Gang, "checkpoint save failed: %s", in.Err)
+		m.gangs.RecordCheckpointError(g.Gang, "checkpoint save failed: %s", in.Err)
 		m.retrySave(g)
 		return
 	}
@@ -286,7 +286,7 @@ func (m *Manager) saveSucceeded(g *tracked, s *saving) {
 	}
 	g.schedulePassive(s, m.step.Now().Add(max(saveBackoff, pause)))
 	m.gangs.ClearCheckpointError(g.Gang)
-	m.Report(g.Gang)
+	m.ReportToEngine(g.Gang)
 	m.step.Notify(g.ID())
 }
 
@@ -306,7 +306,7 @@ func (m *Manager) EnforceDeadlines(target *gangs.Gang) {
 		m.releaseRanks(g)
 	default:
 		if g.saving != nil && g.mustStop() && !g.ignoredSIGTERM() {
-			m.gangs.CheckpointFailed(target, "the last checkpoint of attempt %d did not complete within the grace period%s%s", g.Attempt(), period.settingHint(), g.saving.waitDetail())
+			m.gangs.RecordCheckpointError(target, "the last checkpoint of attempt %d did not complete within the grace period%s%s", g.Attempt(), period.settingHint(), g.saving.waitDetail())
 		}
 		if !g.saving.unanswered() || !g.hasUnstoredSave() || !m.keepEarlierSave(g) {
 			m.endGrace(g, scheduler.Hard)
@@ -319,7 +319,7 @@ func (m *Manager) EnforceDeadlines(target *gangs.Gang) {
 		if b := g.saving.barrier; b != nil && b.probing && !b.allAnswered() {
 			problem = unsentPrefix + "no status from some members" // awaitHandlers clears this error when they report a handler
 		}
-		m.gangs.CheckpointFailed(target, "%s for %s (stall_timeout)%s", problem, g.Spec().StallTimeout(), g.saving.waitDetail())
+		m.gangs.RecordCheckpointError(target, "%s for %s (stall_timeout)%s", problem, g.Spec().StallTimeout(), g.saving.waitDetail())
 		m.reportSuspension(g)
 		g.abandonStalledSave(m.step.Now().Add(saveBackoff))
 	}
@@ -340,15 +340,15 @@ func (g *tracked) abandonStalledSave(retryAt time.Time) {
 	}
 }
 
-// Progressed extends the deadline of the save or restore that a lane is working on.
-func (m *Manager) Progressed(l *lanes.Lane, in msg.KeeperCheckpointProgress) {
-	g := m.track(m.gangs.Active(in.Run))
+// ExtendTransferDeadline extends the deadline of the save or restore that a lane is working on.
+func (m *Manager) ExtendTransferDeadline(l *lanes.Lane, in msg.KeeperCheckpointProgress) {
+	g := m.track(m.gangs.ActiveOfRun(in.Run))
 	if g == nil || l.Run() != in.Run {
 		return
 	}
 	deadline := m.step.Now().Add(g.Spec().StallTimeout())
 	if l.Prefetching() {
-		m.gangs.AwaitMembers(g.Gang, g.Spec().StallTimeout())
+		m.gangs.RestartBarrierTimeout(g.Gang, g.Spec().StallTimeout())
 	}
 	s := g.saving
 	if s == nil || s.shards[l.Member()] != nil {

@@ -26,16 +26,16 @@ const (
 	killedPrefix    = "the program does not handle the checkpoint signal, which is not sent again: "
 )
 
-// Interrupted records that a rank has exited in response to a checkpoint signal. A signal that
+// RecordSignalExit records that a rank has exited in response to a checkpoint signal. A signal that
 // kills a rank is not sent again, unless the program turns out to have saved first.
-func (m *Manager) Interrupted(l *lanes.Lane, in msg.KeeperInterrupted) {
+func (m *Manager) RecordSignalExit(l *lanes.Lane, in msg.KeeperInterrupted) {
 	g := m.track(m.gangs.OfRun(in.Run))
-	active := m.gangs.Active(in.Run) != nil
+	active := m.gangs.ActiveOfRun(in.Run) != nil
 	if g == nil || l.Run() != in.Run {
 		return
 	}
 	if in.Signal == 0 {
-		m.gangs.ExitedOnSignal(g.Gang, l.Member())
+		m.gangs.MarkExitedOnSignal(g.Gang, l.Member())
 	}
 	switch {
 	case g.killedBy != 0:
@@ -62,9 +62,9 @@ func (m *Manager) markSignalSucceeded(g *tracked) {
 	}
 }
 
-// RestartKilled ends an attempt in which a checkpoint signal has killed a rank, and reports whether it did. The other
+// RestartIfKilledBySignal ends an attempt in which a checkpoint signal has killed a rank, and reports whether it did. The other
 // ranks fail only as a consequence, so their failures spend no retry.
-func (m *Manager) RestartKilled(target *gangs.Gang) bool {
+func (m *Manager) RestartIfKilledBySignal(target *gangs.Gang) bool {
 	if m.peek(target).killedBy == 0 || m.InGrace(target) && !m.SavingOnRequest(target) {
 		return false
 	}
@@ -117,9 +117,9 @@ func (m *Manager) reportSuspension(g *tracked) {
 	switch cause, reported := strings.CutPrefix(g.CheckpointError(), suspendedPrefix); {
 	case reported == g.signalsSuspended():
 	case reported:
-		m.gangs.CheckpointFailed(g.Gang, "%s", cause)
+		m.gangs.RecordCheckpointError(g.Gang, "%s", cause)
 	default:
-		m.gangs.CheckpointFailed(g.Gang, "%s%s", suspendedPrefix, cmp.Or(cause, "nothing was saved"))
+		m.gangs.RecordCheckpointError(g.Gang, "%s%s", suspendedPrefix, cmp.Or(cause, "nothing was saved"))
 	}
 }
 

@@ -82,7 +82,7 @@ func (d *Disks) Explain(g *gangs.Gang) (kind failure.Kind, why string, culprit *
 	streak := failure.DiskFull.Streak(earlier)
 	where := fmt.Sprintf("member %d on %s", e.lane.Member(), d.nodes.Name(e.lane.Node()))
 	switch {
-	case e.offender && e.lane.Reused() && !e.lane.Resets() && streak == 0: // earlier gangs may have left the files
+	case e.offender && e.lane.Reused() && !e.lane.ResetsBetweenGangs() && streak == 0: // earlier gangs may have left the files
 		return failure.DiskFull, fmt.Sprintf("the reused lane of %s held %s; %s", where, e.pressure.Use, e.pressure.Problem), e.lane
 	case e.offender:
 		return failure.DiskExceeded, fmt.Sprintf("%s filled the node's disk: it used %s; write less output, checkpoints and temporary files, "+

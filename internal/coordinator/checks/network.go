@@ -123,8 +123,8 @@ func commonPrefix(a, b []string) (n int) {
 	return n
 }
 
-// Answer records the result of a check from the host with these GPUs.
-func (n *Network) Answer(id uint64, uuids []string, reached []bool) {
+// RecordResult records the result of a check from the host with these GPUs.
+func (n *Network) RecordResult(id uint64, uuids []string, reached []bool) {
 	p := n.awaited[id]
 	if p == nil {
 		return

@@ -36,7 +36,7 @@ func (f *fakeNetwork) probe(suspects ...string) (isolated []string) {
 			reached = append(reached, !f.blocked(c.UUID, peer))
 		}
 		if !slices.Contains(f.unresponsive, c.UUID) {
-			f.Answer(c.ID, []string{c.UUID}, reached)
+			f.RecordResult(c.ID, []string{c.UUID}, reached)
 		}
 	}
 	f.now = f.now.Add(ProbeTimeout)
@@ -106,9 +106,9 @@ func TestNetwork_IsolationEnds(t *testing.T) {
 func TestNetwork_IgnoresInvalidAnswers(t *testing.T) {
 	f := newFakeNetwork(3, nil)
 	for _, c := range f.Probe(start, []string{"n0"}, f.nodes) {
-		f.Answer(c.ID, []string{"another host"}, []bool{true, true})
-		f.Answer(c.ID, []string{c.UUID}, []bool{true})
-		f.Answer(c.ID+100, []string{c.UUID}, []bool{true, true})
+		f.RecordResult(c.ID, []string{"another host"}, []bool{true, true})
+		f.RecordResult(c.ID, []string{c.UUID}, []bool{true})
+		f.RecordResult(c.ID+100, []string{c.UUID}, []bool{true, true})
 	}
 	if done := f.Conclude(start); done != nil || !f.Probing("n0") {
 		t.Errorf("Conclude() = %v after invalid answers, want the probe still running", done)

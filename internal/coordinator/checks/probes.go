@@ -55,30 +55,30 @@ func NewProbes(s *step.Step, engine *feed.Engine, registry *nodes.Registry, judg
 
 func (p *Probes) send(checks []msg.CheckNode) {
 	for _, check := range checks {
-		p.step.Act(check)
+		p.step.AddAction(check)
 	}
 }
 
-// DriverUp enables the blob store check of a host.
-func (p *Probes) DriverUp(in msg.DriverUp) {
+// HandleDriverUp enables the blob store check of a host.
+func (p *Probes) HandleDriverUp(in msg.DriverUp) {
 	if len(in.UUIDs) > 0 {
-		p.store.Connected(in.UUIDs[0])
+		p.store.AddHost(in.UUIDs[0])
 	}
 }
 
-// DriverDown ends a host's blob store check, and withdraws its finding.
-func (p *Probes) DriverDown(uuids []string) {
+// HandleDriverDown ends a host's blob store check, and withdraws its finding.
+func (p *Probes) HandleDriverDown(uuids []string) {
 	if len(uuids) > 0 {
-		p.store.Disconnected(uuids[0])
+		p.store.RemoveHost(uuids[0])
 		p.reportStore(uuids[0], "")
 	}
 }
 
-// SuspectStore schedules a blob store check of a node on which a transfer has failed.
-func (p *Probes) SuspectStore(node string) {
+// ScheduleStoreCheck schedules a blob store check of a node on which a transfer has failed.
+func (p *Probes) ScheduleStoreCheck(node string) {
 	if n := p.engine.Cluster().Node(node); n != nil {
 		for _, gpu := range n.GPUs {
-			p.store.Suspect(gpu.UUID)
+			p.store.CheckSoon(gpu.UUID)
 		}
 	}
 }
@@ -103,9 +103,9 @@ func (p *Probes) probe(suspects []string) {
 // report passes the outcome of a check to the judge. problem is empty if the node has passed.
 func (p *Probes) report(node string, check cluster.HealthCheck, problem string) {
 	if problem == "" {
-		p.judge.NodePassed(node, check)
+		p.judge.HandleNodeCheckPass(node, check)
 	} else {
-		p.judge.NodeFailed(node, check, problem)
+		p.judge.HandleNodeCheckFailure(node, check, problem)
 	}
 }
 
@@ -122,9 +122,9 @@ func (p *Probes) reportStore(uuid, problem string) {
 	}
 }
 
-// AttemptFailed probes the nodes of a gang whose ranks may have been unable to connect. The gang
+// HandleAttemptFailure probes the nodes of a gang whose ranks may have been unable to connect. The gang
 // stays in the recovering state until the result is known.
-func (p *Probes) AttemptFailed(g *gangs.Gang) {
+func (p *Probes) HandleAttemptFailure(g *gangs.Gang) {
 	if !g.Failure().MayBeNetwork() || len(nodesOf(g.Members())) < 2 {
 		return
 	}
@@ -138,25 +138,25 @@ func (p *Probes) probing(g *gangs.Gang) bool {
 	return slices.ContainsFunc(g.Members(), func(m gang.Member) bool { return p.network.Probing(m.Node) })
 }
 
-// Holds reports whether a recovering gang is waiting for a network probe.
-func (p *Probes) Holds(g *gangs.Gang) bool { return p.waiting[g.ID()] != nil }
+// DelaysRecovery reports whether a recovering gang is waiting for a network probe.
+func (p *Probes) DelaysRecovery(g *gangs.Gang) bool { return p.waiting[g.ID()] != nil }
 
-// Started records the start of an attempt.
-func (p *Probes) Started(g *gangs.Gang) {
+// RecordLaunch records the start of an attempt.
+func (p *Probes) RecordLaunch(g *gangs.Gang) {
 	if !g.Spec().Warmup {
-		p.strikes.Started(g.Tenant())
+		p.strikes.RecordTenant(g.Tenant())
 	}
 }
 
-// AttemptOver records the outcome of an attempt whose cause is final.
-func (p *Probes) AttemptOver(g *gangs.Gang) {
+// RecordAttemptOutcome records the outcome of an attempt whose cause is final.
+func (p *Probes) RecordAttemptOutcome(g *gangs.Gang) {
 	workload := Workload{Tenant: g.Tenant(), Template: g.Template()}
 	switch {
 	case g.State() == gang.Finishing:
-		p.strikes.Succeeded(p.step.Now(), g.ID(), workload, nodesOf(g.Members()))
+		p.strikes.RecordSuccess(p.step.Now(), g.ID(), workload, nodesOf(g.Members()))
 	case g.Failure().MayBeNetwork():
 		// The failure counts against all members, because the first to report an error is often only a victim.
-		p.strikes.Failed(p.step.Now(), g.ID(), workload, nodesOf(g.Members()))
+		p.strikes.RecordFailure(p.step.Now(), g.ID(), workload, nodesOf(g.Members()))
 	}
 }
 
@@ -191,7 +191,7 @@ func (p *Probes) reviewStrikes() {
 		if !s.SetAside {
 			continue
 		}
-		p.judge.NodeFailed(s.Node, cluster.CheckGangFailures, fmt.Sprintf("set aside for %d minutes: %s", SetAsidePeriod/time.Minute, s))
+		p.judge.HandleNodeCheckFailure(s.Node, cluster.CheckGangFailures, fmt.Sprintf("set aside for %d minutes: %s", SetAsidePeriod/time.Minute, s))
 		if !slices.Contains(before, s) {
 			changed = append(changed, s.Node)
 		}
@@ -199,7 +199,7 @@ func (p *Probes) reviewStrikes() {
 	p.probe(changed)
 	for _, s := range before {
 		if !slices.ContainsFunc(suspects, func(o Suspect) bool { return o.Node == s.Node && o.SetAside }) {
-			p.judge.NodePassed(s.Node, cluster.CheckGangFailures)
+			p.judge.HandleNodeCheckPass(s.Node, cluster.CheckGangFailures)
 		}
 	}
 }
@@ -207,7 +207,7 @@ func (p *Probes) reviewStrikes() {
 // CheckNodes sends the checks that are due. It calls release for each gang whose probes have finished. The argument
 // isolated is the reason if an isolated node caused the gang's failure, and otherwise empty.
 func (p *Probes) CheckNodes(release func(g *gangs.Gang, isolated string)) {
-	p.send(p.store.Due(p.step.Now()))
+	p.send(p.store.TakeDue(p.step.Now()))
 	p.reviewStrikes()
 	p.probe(p.network.Due(p.step.Now()))
 	p.reportNetwork(p.network.Conclude(p.step.Now()))
@@ -239,13 +239,13 @@ func (p *Probes) isIsolated(m gang.Member) bool {
 	return excluded != "" && p.network.Problem(m.Node) != ""
 }
 
-// NodeChecked records the result of a network probe or a blob store check.
-func (p *Probes) NodeChecked(in msg.NodeChecked) {
+// RecordCheckResult records the result of a network probe or a blob store check.
+func (p *Probes) RecordCheckResult(in msg.NodeChecked) {
 	switch {
 	case len(in.Reached) > 0:
-		p.network.Answer(in.ID, in.UUIDs, in.Reached) // the probe is evaluated on the next tick, because a large gang causes thousands of responses
+		p.network.RecordResult(in.ID, in.UUIDs, in.Reached) // the probe is evaluated on the next tick, because a large gang causes thousands of responses
 	case len(in.UUIDs) > 0:
-		problem := p.store.Answer(p.step.Now(), in.UUIDs[0], in.ID, in.BlobError)
+		problem := p.store.RecordResult(p.step.Now(), in.UUIDs[0], in.ID, in.BlobError)
 		if problem != "" {
 			problem = "cannot use the blob store: " + problem
 		}

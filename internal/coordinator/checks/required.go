@@ -73,8 +73,8 @@ func (r *Required) Require(trigger check.Trigger, uuids []string) {
 	r.nodes.Refresh(uuids)
 }
 
-// NodeChanged queues a node for WithholdNew.
-func (r *Required) NodeChanged(id string) {
+// HandleNodeChange queues a node for WithholdNew.
+func (r *Required) HandleNodeChange(id string) {
 	if r.gate.Requires(check.OnJoin) {
 		r.changed[id] = true
 	}
@@ -136,7 +136,7 @@ func (r *Required) tryStart(g *gangs.Gang, start func(*gangs.Gang, gang.Placemen
 	}
 	if !g.InEngine() || g.Held() || r.obstacle(g, n, indexes) != "" {
 		for _, pin := range g.Spec().Pins { // order the downloads here, because none is planned for a held gang
-			r.caches.Want(r.step.Now(), n.ID, pin)
+			r.caches.RequestDownload(r.step.Now(), n.ID, pin)
 		}
 		return
 	}
@@ -145,7 +145,7 @@ func (r *Required) tryStart(g *gangs.Gang, start func(*gangs.Gang, gang.Placemen
 
 // target returns the node of a check, and the indexes of the check's GPUs that are checkable.
 func (r *Required) target(g *gangs.Gang) (n *cluster.Node, indexes []int) {
-	n = r.engine.Cluster().Node(r.nodes.Current(g.Spec().Checks))
+	n = r.engine.Cluster().Node(r.nodes.LiveNodeWithGPUs(g.Spec().Checks))
 	if n == nil {
 		return nil, nil
 	}
@@ -173,7 +173,7 @@ func (r *Required) obstacle(g *gangs.Gang, n *cluster.Node, indexes []int) strin
 		return fmt.Sprintf("node %s does not meet template %s's %s", n.Name, g.Template(), set.Unmet(n.ID))
 	}
 	for _, pin := range g.Spec().Pins {
-		if lacks := r.templateNodes.Lacks(n.ID, pin); lacks != "" {
+		if lacks := r.templateNodes.MissingFeature(n.ID, pin); lacks != "" {
 			return fmt.Sprintf("node %s lacks the %s", n.Name, lacks)
 		}
 		if state, _ := r.caches.Tree().State(r.step.Now(), n.ID, pin.Digest); state != weights.Ready {
@@ -187,13 +187,13 @@ func (r *Required) conclude(g *gangs.Gang) {
 	delete(r.pending, g.ID())
 	if g.State() == gang.Succeeded && g.CheckpointError() == "" {
 		r.step.Log("required check passed", "gang", g.ID(), "node", g.Spec().Nodes)
-		r.gate.Pass(g.Spec().Checks, time.UnixMilli(g.Times().Decided))
+		r.gate.RecordPass(g.Spec().Checks, time.UnixMilli(g.Times().Decided))
 	} else {
 		why := cmp.Or(g.Why(), g.CheckpointError())
 		r.step.Log("required check did not pass", "gang", g.ID(), "node", g.Spec().Nodes, "why", why)
 		r.judge.CheckFailed(g.Spec().Checks, step.Clip(fmt.Sprintf("gang %s: %s", g.ID(), why)), gang.Millis(r.step.Now().Add(r.retryDelay(g))))
 		if g.State() == gang.Failed && g.Times().Started != 0 {
-			r.gate.Confirm(g.Spec().Checks, r.step.Now())
+			r.gate.RecordFailure(g.Spec().Checks, r.step.Now())
 		}
 	}
 	r.nodes.Refresh(g.Spec().Checks)
@@ -206,8 +206,8 @@ func (r *Required) retryDelay(g *gangs.Gang) time.Duration {
 	return min(max(r.step.Now().Sub(time.UnixMilli(rec.Since)), firstCheckRetry), r.interval)
 }
 
-// Refused records that a due check could not be submitted.
-func (r *Required) Refused(in msg.CheckRefused) {
+// RecordRefusal records that a due check could not be submitted.
+func (r *Required) RecordRefusal(in msg.CheckRefused) {
 	r.judge.CheckFailed(in.UUIDs, step.Clip(in.Why), 0)
 	r.step.Reply(in.Reply, nil)
 }
@@ -250,7 +250,7 @@ func (r *Required) DueChecks() (due []msg.DueCheck) {
 func (r *Required) pendingByNode() map[string]*gangs.Gang {
 	out := make(map[string]*gangs.Gang, len(r.pending))
 	for _, id := range step.SortedKeys(r.pending) {
-		out[r.nodes.Current(r.pending[id].Spec().Checks)] = r.pending[id]
+		out[r.nodes.LiveNodeWithGPUs(r.pending[id].Spec().Checks)] = r.pending[id]
 	}
 	return out
 }

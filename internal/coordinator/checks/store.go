@@ -15,7 +15,7 @@ const (
 	StoreRecheckEvery = 10 * time.Second
 	// storeAnswerTimeout is how long to wait for a response before a check is repeated. Nodes give up after 20 s.
 	storeAnswerTimeout = 30 * time.Second
-	// storeBatch limits the checks that one call to Due returns, which spreads them out after a failover.
+	// storeBatch limits the checks that one call to TakeDue returns, which spreads them out after a failover.
 	storeBatch = 16
 	// storeWitnesses is how many other hosts are checked immediately when one host fails.
 	storeWitnesses = 2
@@ -55,22 +55,22 @@ func (s *Store) find(uuid string) (int, bool) {
 	return slices.BinarySearchFunc(s.hosts, uuid, func(h *storeHost, uuid string) int { return cmp.Compare(h.uuid, uuid) })
 }
 
-// Connected adds a host, if it is new. Its first check is due immediately.
-func (s *Store) Connected(uuid string) {
+// AddHost adds a host, if it is new. Its first check is due immediately.
+func (s *Store) AddHost(uuid string) {
 	if at, known := s.find(uuid); !known {
 		s.hosts = slices.Insert(s.hosts, at, &storeHost{uuid: uuid})
 	}
 }
 
-// Disconnected removes a host.
-func (s *Store) Disconnected(uuid string) {
+// RemoveHost removes a host.
+func (s *Store) RemoveHost(uuid string) {
 	if at, known := s.find(uuid); known {
 		s.hosts = slices.Delete(s.hosts, at, at+1)
 	}
 }
 
-// Suspect makes a host's next check due immediately, if its last check passed.
-func (s *Store) Suspect(uuid string) {
+// CheckSoon makes a host's next check due immediately, if its last check passed.
+func (s *Store) CheckSoon(uuid string) {
 	if at, known := s.find(uuid); known {
 		s.hosts[at].expedite()
 	}
@@ -86,8 +86,8 @@ func (h *storeHost) expedite() bool {
 	return idle
 }
 
-// Due returns the checks to send now, the most overdue first.
-func (s *Store) Due(now time.Time) (checks []msg.CheckNode) {
+// TakeDue returns the checks to send now, the most overdue first.
+func (s *Store) TakeDue(now time.Time) (checks []msg.CheckNode) {
 	var due []*storeHost
 	for _, h := range s.hosts {
 		if !now.Before(h.due) {
@@ -105,8 +105,8 @@ func (s *Store) Due(now time.Time) (checks []msg.CheckNode) {
 	return checks
 }
 
-// Answer records the result of a check. It returns the error for which the host is excluded, or "".
-func (s *Store) Answer(now time.Time, uuid string, id uint64, err string) (problem string) {
+// RecordResult records the result of a check. It returns the error for which the host is excluded, or "".
+func (s *Store) RecordResult(now time.Time, uuid string, id uint64, err string) (problem string) {
 	at, known := s.find(uuid)
 	if !known {
 		return ""

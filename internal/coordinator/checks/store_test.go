@@ -11,13 +11,13 @@ import (
 func (s *Store) runDueChecks(t *testing.T, now time.Time, failing ...string) (excluded []string) {
 	t.Helper()
 	for range 100 {
-		checks := s.Due(now)
+		checks := s.TakeDue(now)
 		for _, c := range checks {
 			err := ""
 			if slices.Contains(failing, c.UUID) {
 				err = "denied"
 			}
-			s.Answer(now, c.UUID, c.ID, err)
+			s.RecordResult(now, c.UUID, c.ID, err)
 		}
 		if len(checks) > 0 {
 			continue
@@ -36,7 +36,7 @@ func (s *Store) runDueChecks(t *testing.T, now time.Time, failing ...string) (ex
 func threeHosts() *Store {
 	s := new(Store)
 	for _, uuid := range []string{"c", "a", "b"} {
-		s.Connected(uuid)
+		s.AddHost(uuid)
 	}
 	return s
 }
@@ -54,7 +54,7 @@ func TestStore_ExcludesOneHostUntilItPasses(t *testing.T) {
 func TestStore_OutageExcludesNoHost(t *testing.T) {
 	s := threeHosts()
 	s.runDueChecks(t, start)
-	s.Suspect("a")
+	s.CheckSoon("a")
 	for i := range 3 {
 		if got := s.runDueChecks(t, start.Add(time.Duration(i)*StoreRecheckEvery), "a", "b", "c"); got != nil || len(s.Failures()) != 3 {
 			t.Fatalf("excluded hosts = %v, failures = %v; want three failures and no exclusion", got, s.Failures())
@@ -69,14 +69,14 @@ func TestStore_OutageExcludesNoHost(t *testing.T) {
 func TestStore_PacesChecks(t *testing.T) {
 	s := new(Store)
 	for i := range 100 {
-		s.Connected(fmt.Sprint(i))
+		s.AddHost(fmt.Sprint(i))
 	}
-	if got := len(s.Due(start)); got != storeBatch {
+	if got := len(s.TakeDue(start)); got != storeBatch {
 		t.Errorf("Due() returned %d checks, want storeBatch", got)
 	}
 	s.runDueChecks(t, start.Add(storeAnswerTimeout)) // this also repeats the unanswered checks
-	s.Connected("0")
-	if got := s.Due(start.Add(StoreCheckEvery)); got != nil {
+	s.AddHost("0")
+	if got := s.TakeDue(start.Add(StoreCheckEvery)); got != nil {
 		t.Errorf("Due() = %v before the interval has passed, want none", got)
 	}
 }

@@ -66,14 +66,14 @@ func (s Suspect) String() string {
 	return fmt.Sprintf("%d gangs failed on this node in the last hour, while they or their templates succeeded on other nodes", s.Gangs)
 }
 
-// Started records that a tenant uses the cluster.
-func (s *Strikes) Started(tenant string) {
+// RecordTenant records that a tenant uses the cluster.
+func (s *Strikes) RecordTenant(tenant string) {
 	s.firstTenant = cmp.Or(s.firstTenant, tenant)
 	s.multiTenant = s.multiTenant || tenant != s.firstTenant
 }
 
-// Failed records a failed attempt, and the nodes that may have caused it.
-func (s *Strikes) Failed(now time.Time, id gang.ID, w Workload, nodes []string) {
+// RecordFailure records a failed attempt, and the nodes that may have caused it.
+func (s *Strikes) RecordFailure(now time.Time, id gang.ID, w Workload, nodes []string) {
 	if s.gangs == nil {
 		s.gangs = make(map[gang.ID]*history)
 		s.succeeded = make(map[Workload]time.Time)
@@ -92,8 +92,8 @@ func (s *Strikes) Failed(now time.Time, id gang.ID, w Workload, nodes []string) 
 	h.lastFailure = now
 }
 
-// Succeeded records a gang's success on these nodes.
-func (s *Strikes) Succeeded(now time.Time, id gang.ID, w Workload, nodes []string) {
+// RecordSuccess records a gang's success on these nodes.
+func (s *Strikes) RecordSuccess(now time.Time, id gang.ID, w Workload, nodes []string) {
 	if len(s.gangs) == 0 {
 		return
 	}

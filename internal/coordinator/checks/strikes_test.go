@@ -13,7 +13,7 @@ func (s *Strikes) runGangs(node string, tenants int, each func(fail, succeed fun
 	for i := range minStrikes {
 		id := gang.ID(fmt.Sprint(node, i))
 		w := Workload{fmt.Sprint("tenant", i%tenants), "train"}
-		each(func(nodes ...string) { s.Failed(start, id, w, nodes) }, func(nodes ...string) { s.Succeeded(start, id, w, nodes) })
+		each(func(nodes ...string) { s.RecordFailure(start, id, w, nodes) }, func(nodes ...string) { s.RecordSuccess(start, id, w, nodes) })
 	}
 }
 
@@ -70,13 +70,13 @@ func TestStrikes_Expiry(t *testing.T) {
 func TestStrikes_OneOfSeveralTenantsCannotSetANodeAside(t *testing.T) {
 	for other, want := range map[string]string{"alone": "a:true ", "neighbour": "a:false "} {
 		var s Strikes
-		s.Started("alone")
-		s.Started(other)
+		s.RecordTenant("alone")
+		s.RecordTenant(other)
 		for i := range minStrikes {
 			id := gang.ID(fmt.Sprint(i))
 			w := Workload{"alone", fmt.Sprint("template", i)}
-			s.Failed(start, id, w, []string{"a"})
-			s.Succeeded(start, id, w, []string{"b"})
+			s.RecordFailure(start, id, w, []string{"a"})
+			s.RecordSuccess(start, id, w, []string{"b"})
 		}
 		if got := formatSuspects(s.Review(start, 2)); got != want {
 			t.Errorf("%s: got %q, want %q", other, got, want)

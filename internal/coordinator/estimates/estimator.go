@@ -46,11 +46,11 @@ func (e *Estimator) ReportLoads() {
 // Expire deletes the history that is older than before.
 func (e *Estimator) Expire(before time.Time) { e.history.Expire(before) }
 
-// Complete returns the specification with learned values for the times that it omits. It also drops a max_run that is
+// WithEstimates returns the specification with learned values for the times that it omits. It also drops a max_run that is
 // only the tier's default. That value says nothing about the gang, but the engine would use it as the gang's
 // estimate.
-func (e *Estimator) Complete(spec *gang.Spec) *gang.Spec {
-	spec = e.history.Complete(spec)
+func (e *Estimator) WithEstimates(spec *gang.Spec) *gang.Spec {
+	spec = e.history.WithEstimates(spec)
 	if spec.DefaultMaxRun && spec.Estimate == 0 {
 		spec = new(*spec)
 		spec.MaxRun = 0
@@ -58,33 +58,33 @@ func (e *Estimator) Complete(spec *gang.Spec) *gang.Spec {
 	return spec
 }
 
-// Loaded records a lane's load time. Call it once the lane has accepted a run, because only then is it known whether
+// RecordLoadTime records a lane's load time. Call it once the lane has accepted a run, because only then is it known whether
 // the ranks speak the runner protocol. Without that protocol no weights stay loaded, so the time is ignored.
-func (e *Estimator) Loaded(g *gangs.Gang, took time.Duration) {
-	if took > 0 && !g.IsPlainProgram() {
+func (e *Estimator) RecordLoadTime(g *gangs.Gang, took time.Duration) {
+	if took > 0 && !g.IsOrdinaryProgram() {
 		e.observe(g, timings.Load, took)
 		e.reportLoad(timings.LoadClass(g.Spec()))
 	}
 }
 
-// Woke records the time that a lane took to move its model from host RAM to the GPUs.
-func (e *Estimator) Woke(l *lanes.Lane, took time.Duration) {
+// RecordWakeTime records the time that a lane took to move its model from host RAM to the GPUs.
+func (e *Estimator) RecordWakeTime(l *lanes.Lane, took time.Duration) {
 	class := timings.LoadClass(&gang.Spec{Model: l.Model(), Template: l.Template()})
 	e.record(class, timings.Wake, took)
 	e.reportWake(class)
 }
 
-// Restored records the restore time once the first step is done. stepTime is that step's duration.
-func (e *Estimator) Restored(g *gangs.Gang, stepTime time.Duration) {
-	if g.Resumed() != nil && g.Times().Ready != 0 && g.Fence() == e.fence {
+// RecordRestoreTime records the restore time once the first step is done. stepTime is that step's duration.
+func (e *Estimator) RecordRestoreTime(g *gangs.Gang, stepTime time.Duration) {
+	if g.ResumeCheckpoint() != nil && g.Times().Ready != 0 && g.Fence() == e.fence {
 		e.observe(g, timings.Restore, max(0, e.step.Now().Sub(time.UnixMilli(g.Times().Ready))-stepTime))
 	}
 }
 
-// Saved records the duration of a checkpoint, and the gang's step time.
-func (e *Estimator) Saved(g *gangs.Gang, took time.Duration) {
-	if g.IsPlainProgram() {
-		return // the wait for a plain program's files does not predict an urgent save
+// RecordSaveTime records the duration of a checkpoint, and the gang's step time.
+func (e *Estimator) RecordSaveTime(g *gangs.Gang, took time.Duration) {
+	if g.IsOrdinaryProgram() {
+		return // the wait for an ordinary program's files does not predict an urgent save
 	}
 	e.observe(g, timings.Save, took)
 	if g.StepTime() > 0 {
@@ -92,8 +92,8 @@ func (e *Estimator) Saved(g *gangs.Gang, took time.Duration) {
 	}
 }
 
-// Succeeded records the run time of a successful gang. It reports whether that gave the gang's timing class its first estimate.
-func (e *Estimator) Succeeded(g *gangs.Gang) bool {
+// RecordRunTime records the run time of a successful gang. It reports whether that gave the gang's timing class its first estimate.
+func (e *Estimator) RecordRunTime(g *gangs.Gang) bool {
 	class := timings.ClassOf(g.Spec())
 	before := e.history.Estimate(class)
 	if done := e.engine.ProgressAt(g.ID(), e.step.Now()); done > 0 {
@@ -132,7 +132,7 @@ func (e *Estimator) reportLoad(class timings.Class) {
 		return
 	}
 	if err := e.engine.Send(scheduler.ModelLoad{Model: key, Load: load}); err != nil {
-		e.step.Fault("report load time to scheduler: %w", err)
+		e.step.ReportInternalError("report load time to scheduler: %w", err)
 		return
 	}
 	e.step.Log("updated model load time", "model", class.Model, "template", cmp.Or(class.Template, class.Model), "load", load.Round(time.Millisecond))
@@ -142,13 +142,13 @@ func (e *Estimator) reportLoad(class timings.Class) {
 // the engine reads 0 as unknown.
 func (e *Estimator) reportWake(class timings.Class) {
 	key := gang.LoadKey(class.Model, class.Template)
-	wake := e.history.Wake(class)
-	known := e.engine.Wake(key)
+	wake := e.history.WakeTime(class)
+	known := e.engine.WakeTime(key)
 	if e.engine.Model(class.Model).Wake > 0 || (known == 0) == (wake == 0) && !timings.Differs(known, wake) {
 		return
 	}
 	if err := e.engine.Send(scheduler.ModelWake{Model: key, Wake: wake}); err != nil {
-		e.step.Fault("report wake time to scheduler: %w", err)
+		e.step.ReportInternalError("report wake time to scheduler: %w", err)
 		return
 	}
 	e.step.Log("updated model wake time", "model", class.Model, "template", cmp.Or(class.Template, class.Model), "wake", wake.Round(time.Millisecond))

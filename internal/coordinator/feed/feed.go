@@ -54,14 +54,14 @@ func (f *Engine) Send(ev scheduler.Event) error {
 // error, with format and args as its context.
 func (f *Engine) Report(ev scheduler.Event, format string, args ...any) {
 	if err := f.Send(ev); err != nil {
-		f.step.Fault("%s: %w", fmt.Sprintf(format, args...), err)
+		f.step.ReportInternalError("%s: %w", fmt.Sprintf(format, args...), err)
 	}
 }
 
 // ReportIfKnown is like Report, but ignores the error if the engine no longer knows the event's subject.
 func (f *Engine) ReportIfKnown(ev scheduler.Event, format string, args ...any) {
 	if err := f.Send(ev); err != nil && !errors.Is(err, scheduler.ErrUnknown) {
-		f.step.Fault("%s: %w", fmt.Sprintf(format, args...), err)
+		f.step.ReportInternalError("%s: %w", fmt.Sprintf(format, args...), err)
 	}
 }
 
@@ -78,8 +78,8 @@ func (f *Engine) SendDeferred() {
 	}
 }
 
-// Undecided reports whether there are events since the last decision.
-func (f *Engine) Undecided() bool { return len(f.refusals) > 0 }
+// HasUndecidedEvents reports whether there are events since the last decision.
+func (f *Engine) HasUndecidedEvents() bool { return len(f.refusals) > 0 }
 
 // Conclude runs the engine and records the round.
 func (f *Engine) Conclude() []scheduler.Decision {
@@ -120,8 +120,8 @@ func (f *Engine) AdvanceClock() {
 	}
 }
 
-// Ending reports that an attempt's GPUs will be free soon.
-func (f *Engine) Ending(r msg.Run) {
+// ReportEnding reports that an attempt's GPUs will be free soon.
+func (f *Engine) ReportEnding(r msg.Run) {
 	f.ReportIfKnown(scheduler.Ending{ID: r.Gang, Attempt: r.Attempt}, "report gang stop to scheduler") // the engine no longer knows an attempt once all its GPUs are free
 }
 

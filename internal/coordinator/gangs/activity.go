@@ -19,14 +19,14 @@ const (
 	maxLastLineBytes = 110
 )
 
-// ObserveActivity records output or file activity of a plain program, for hang detection.
+// ObserveActivity records output or file activity of an ordinary program, for hang detection.
 func (t *Table) ObserveActivity(l *lanes.Lane, in msg.KeeperActivity) {
-	g := t.Active(in.Run)
+	g := t.ActiveOfRun(in.Run)
 	if g == nil || l.Run() != in.Run {
 		return
 	}
 	if in.Storing {
-		t.Transferring(l, in.Run)
+		t.MarkTransferring(l, in.Run)
 		if g.storing == nil {
 			g.storing = make(map[int]bool)
 		}
@@ -35,7 +35,7 @@ func (t *Table) ObserveActivity(l *lanes.Lane, in msg.KeeperActivity) {
 	if g.spec.Timeouts.Step == 0 {
 		return
 	}
-	t.Watch(g).Active(t.step.Now())
+	t.Watch(g).RecordActivity(t.step.Now())
 	if in.LastLine != "" {
 		if g.lastLines == nil {
 			g.lastLines = make(map[int]string)
@@ -45,12 +45,14 @@ func (t *Table) ObserveActivity(l *lanes.Lane, in msg.KeeperActivity) {
 }
 
 // ProgramEnded reports whether a member's ranks have succeeded, even if it is still uploading their results.
-func (g *Gang) ProgramEnded(l *lanes.Lane) bool { return !g.Unfinished(l) || g.storing[l.Member()] }
+func (g *Gang) ProgramEnded(l *lanes.Lane) bool {
+	return !g.HasUnfinishedMemberOn(l) || g.storing[l.Member()]
+}
 
 // ReportsActivity reports whether all keepers report the program's activity, so that a lack of reports means that the
 // program is inactive.
 func (g *Gang) ReportsActivity() bool {
-	return g.plain && g.spec.Timeouts.Step > 0 && g.AllKeepersKnown()
+	return g.ordinary && g.spec.Timeouts.Step > 0 && g.AllKeepersKnown()
 }
 
 // LastOutput returns the last output lines of the first few members, for an error message.
@@ -75,10 +77,10 @@ func (t *Table) GPUWatch(g *Gang) *telemetry.Watch {
 	return g.gpuWatch
 }
 
-// Transferring suspends idle detection while a member writes or transfers a checkpoint or result.
-func (t *Table) Transferring(l *lanes.Lane, run msg.Run) {
-	if g := t.Active(run); g != nil && l.Run() == run {
-		t.GPUWatch(g).Excuse(t.step.Now())
+// MarkTransferring suspends idle detection while a member writes or transfers a checkpoint or result.
+func (t *Table) MarkTransferring(l *lanes.Lane, run msg.Run) {
+	if g := t.ActiveOfRun(run); g != nil && l.Run() == run {
+		t.GPUWatch(g).ExcuseIdleness(t.step.Now())
 	}
 }
 
@@ -101,8 +103,8 @@ func (g *Gang) GPUActivity(now time.Time) (a client.GPUActivity) {
 	return a
 }
 
-// Sampled reports whether the attempt's GPUs are being watched.
-func (g *Gang) Sampled() bool { return g.gpuWatch != nil }
+// HasGPUWatch reports whether the attempt's GPUs are being watched.
+func (g *Gang) HasGPUWatch() bool { return g.gpuWatch != nil }
 
 // Telemetry returns the current GPU telemetry of all members together, or nil.
 func (g *Gang) Telemetry(now time.Time) *client.Telemetry { return g.gpuWatch.Total(now) }

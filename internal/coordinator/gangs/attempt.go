@@ -30,11 +30,11 @@ type attempt struct {
 	steppedAt   time.Time     // when fastestStep was reported
 	stepTime    time.Duration // a moving average of the duration of a step
 	meter       paceMeter     // measures the mean step time, to predict the attempt's end
-	plain       bool          // the program has protocol "none" and reports no steps, so each ordered save counts as a step
+	ordinary    bool          // the program has protocol "none" and reports no steps, so each ordered save counts as a step
 
 	watch     *rankhealth.Watch // the hang and straggler detector; nil until it is needed
 	gpuWatch  *telemetry.Watch  // the GPU telemetry; nil until it is needed
-	lastLines map[int]string    // each member's latest output, for a plain program with a step_timeout
+	lastLines map[int]string    // each member's latest output, for an ordinary program with a step_timeout
 
 	cause            causeState
 	failure          failure.Kind // empty unless the attempt has failed
@@ -70,7 +70,7 @@ func (g *Gang) endedAt(now time.Time) int64 {
 }
 
 // Restoring reports whether a resumed attempt has yet to report a step.
-func (g *Gang) Restoring() bool { return g.resumed != nil && !g.plain && g.fastestStep == 0 }
+func (g *Gang) Restoring() bool { return g.resumed != nil && !g.ordinary && g.fastestStep == 0 }
 
 // Launch begins the attempt that the engine decided on, and reports whether the transition is valid.
 // laneFor supplies the lane of each member.
@@ -110,8 +110,8 @@ func (t *Table) Rejoin(g *Gang, laneFor func(run msg.Run, member int, m gang.Mem
 	return allStored
 }
 
-// LaneReached implements lanes.Gangs. A gang reaches a stage when its last lane does.
-func (t *Table) LaneReached(run msg.Run, stage lanes.Stage) {
+// RecordLaneStage implements lanes.Gangs. A gang reaches a stage when its last lane does.
+func (t *Table) RecordLaneStage(run msg.Run, stage lanes.Stage) {
 	switch g := t.OfRun(run); {
 	case g == nil || g.rec.State != gang.Launching:
 	case stage == lanes.Dispatched:
@@ -123,16 +123,16 @@ func (t *Table) LaneReached(run msg.Run, stage lanes.Stage) {
 	}
 }
 
-// AwaitMembers restarts the timeout of the start barrier, at which the members wait until all of them are ready.
-func (t *Table) AwaitMembers(g *Gang, timeout time.Duration) {
+// RestartBarrierTimeout restarts the timeout of the start barrier, at which the members wait until all of them are ready.
+func (t *Table) RestartBarrierTimeout(g *Gang, timeout time.Duration) {
 	g.readyBy = t.step.Now().Add(timeout)
 }
 
 // ExtendBarrier keeps the start barrier from timing out before the given time.
 func (t *Table) ExtendBarrier(g *Gang, until time.Time) { step.Postpone(&g.readyBy, until) }
 
-// MembersReady records when all members had first reached the start barrier.
-func (t *Table) MembersReady(g *Gang) {
+// MarkMembersReady records when all members had first reached the start barrier.
+func (t *Table) MarkMembersReady(g *Gang) {
 	t.editLazily(g).Times.Ready = cmp.Or(g.rec.Times.Ready, gang.Millis(t.step.Now()))
 }
 

@@ -11,9 +11,9 @@ import (
 
 const avoidanceSweepEvery = 5 * time.Second
 
-// Avoid records a node on which the current attempt failed. updateNodePreferences decides the effect on the next attempt,
+// AvoidNode records a node on which the current attempt failed. updateNodePreferences decides the effect on the next attempt,
 // once the cause is final.
-func (t *Table) Avoid(g *Gang, node string) {
+func (t *Table) AvoidNode(g *Gang, node string) {
 	t.edit(g).Avoid = gang.AddAvoided(g.rec.Avoid, node)
 	if !slices.Contains(g.blamedNodes, node) {
 		g.blamedNodes = append(g.blamedNodes, node)

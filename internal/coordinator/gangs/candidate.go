@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// New returns a candidate, which is a gang that is not accepted yet. SetMemberShape, AssignUser, Inherit and Expand
+// New returns a candidate, which is a gang that is not accepted yet. SetMemberShape, AssignUser, InheritCheckpoints and Expand
 // complete it in memory, and Queue.Add stores it.
 func New(spec gang.Spec, seq uint64, now time.Time) *Gang {
 	spec.Version = gang.SchemaVersion
@@ -40,8 +40,8 @@ func (t *Table) ResumeSource(g *Gang, lookedUp map[gang.ID]ganginfo.Status) *Gan
 	return nil
 }
 
-// Inherit gives a new gang the checkpoints of its ResumeSource.
-func (t *Table) Inherit(g, source *Gang) error {
+// InheritCheckpoints gives a new gang the checkpoints of its ResumeSource.
+func (t *Table) InheritCheckpoints(g, source *Gang) error {
 	id := g.ResumeFrom()
 	if id == "" {
 		return nil
@@ -87,7 +87,7 @@ func (t *Table) AssignUser(g *Gang, user gang.UnixUser, subordinateIDs uint32) {
 // guards the changes that only a gang's first write stores.
 func (t *Table) requireCandidate(g *Gang) bool {
 	if g.storage != storageNew {
-		t.step.Fault("change gang %s: it is already accepted", g.rec.ID)
+		t.step.ReportInternalError("change gang %s: it is already accepted", g.rec.ID)
 	}
 	return g.storage == storageNew
 }

@@ -11,9 +11,9 @@ func (t *Table) TrustCheckpoints(g *Gang, version uint64) {
 	}
 }
 
-// LaunchedWith records the template version of a new attempt. If it is not the version that TrustCheckpoints was
+// RecordTemplateVersion records the template version of a new attempt. If it is not the version that TrustCheckpoints was
 // given, the checkpoints are no longer trusted, because the new version may set a user.
-func (t *Table) LaunchedWith(g *Gang, version uint64) {
+func (t *Table) RecordTemplateVersion(g *Gang, version uint64) {
 	if g.CheckpointsTrusted() && g.rec.RootVersion != version {
 		t.edit(g).RootVersion = 0
 	}

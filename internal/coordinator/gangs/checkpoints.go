@@ -62,15 +62,15 @@ func (g *Gang) UnsavedWork(now time.Time) time.Duration {
 	return time.Duration(max(0, millis)) * time.Millisecond
 }
 
-// CheckpointFailed records and returns why a save or restore failed. It causes no write to Consul, so repeated
+// RecordCheckpointError records and returns why a save or restore failed. It causes no write to Consul, so repeated
 // failures are cheap.
-func (t *Table) CheckpointFailed(g *Gang, format string, args ...any) string {
+func (t *Table) RecordCheckpointError(g *Gang, format string, args ...any) string {
 	t.editLazily(g).CheckpointError = step.Clip(fmt.Sprintf(format, args...))
 	t.step.Notify(g.rec.ID)
 	return g.rec.CheckpointError
 }
 
-// ClearCheckpointError clears the error that CheckpointFailed recorded. The caller notifies watchers.
+// ClearCheckpointError clears the error that RecordCheckpointError recorded. The caller notifies watchers.
 func (t *Table) ClearCheckpointError(g *Gang) { t.editLazily(g).CheckpointError = "" }
 
 // WarnOfCheckpoint replaces the warning about the gang's checkpoints. The caller notifies watchers.
@@ -78,8 +78,8 @@ func (t *Table) WarnOfCheckpoint(g *Gang, warning string) {
 	t.editLazily(g).CheckpointWarning = warning
 }
 
-// Committed adds checkpoints, given newest first. A gang that has not begun to run resumes from the newest.
-func (t *Table) Committed(g *Gang, saved ...gang.Saved) {
+// AddCommittedCheckpoints adds checkpoints, given newest first. A gang that has not begun to run resumes from the newest.
+func (t *Table) AddCommittedCheckpoints(g *Gang, saved ...gang.Saved) {
 	edit := t.editLazily
 	if len(saved) > 0 && g.canChooseCheckpoint() {
 		edit = t.edit
@@ -102,8 +102,8 @@ func (t *Table) BeginListing(g *Gang) msg.Run {
 	return msg.Run{Gang: g.rec.ID, Attempt: g.rec.Unlisted}
 }
 
-// Listed records that the record has all checkpoints.
-func (t *Table) Listed(g *Gang) {
+// MarkCheckpointsListed records that the record has all checkpoints.
+func (t *Table) MarkCheckpointsListed(g *Gang) {
 	r := t.editLazily(g) // avoid a write, so that a failover does not rewrite every running gang
 	if r.State != gang.Running {
 		r = t.edit(g)
@@ -112,16 +112,16 @@ func (t *Table) Listed(g *Gang) {
 	r.ReinstateRejected()
 }
 
-// CheckpointDamaged falls back to the checkpoint before s.
-func (t *Table) CheckpointDamaged(g *Gang, s gang.Saved) {
+// RecordCheckpointDamage falls back to the checkpoint before s.
+func (t *Table) RecordCheckpointDamage(g *Gang, s gang.Saved) {
 	r := t.edit(g)
 	r.DropCheckpoint(s.Attempt, s.Step)
 	r.FixedSize = false
 	g.resumeFromNewest()
 }
 
-// CheckpointVerified replaces an attempt's stop reason with the current checkpoint error.
-func (t *Table) CheckpointVerified(g *Gang, attempt int) {
+// RecordCheckpointVerification replaces an attempt's stop reason with the current checkpoint error.
+func (t *Table) RecordCheckpointVerification(g *Gang, attempt int) {
 	r := t.edit(g)
 	if i := slices.IndexFunc(r.Attempts, func(a gang.Attempt) bool { return a.N == attempt }); i >= 0 {
 		r.Attempts = slices.Clone(r.Attempts) // copy first, because copies of the record share the slice
@@ -132,15 +132,15 @@ func (t *Table) CheckpointVerified(g *Gang, attempt int) {
 // DisableResizing confines a gang to the size at which it saved its checkpoint.
 func (t *Table) DisableResizing(g *Gang) { t.edit(g).FixedSize = true }
 
-// CheckpointRejected records that a node rejected the checkpoint, and reports whether the checkpoint was removed as a
+// RecordCheckpointRejection records that a node rejected the checkpoint, and reports whether the checkpoint was removed as a
 // result. Otherwise the gang tries another node.
-func (t *Table) CheckpointRejected(g *Gang, s gang.Saved, node string) (removed bool) {
+func (t *Table) RecordCheckpointRejection(g *Gang, s gang.Saved, node string) (removed bool) {
 	r := t.edit(g)
 	removed = r.Reject(s, node, slices.Contains(g.refusedNodes, node))
 	if removed {
 		r.FixedSize = false
 	} else {
-		t.Avoid(g, node)
+		t.AvoidNode(g, node)
 		g.failure = failure.CheckpointRejected
 	}
 	return removed
@@ -156,8 +156,8 @@ func (t *Table) RetainCheckpoints(g *Gang) {
 	}
 }
 
-// CheckpointsDeleted records that the blob store has none of an ended gang's checkpoints, other than the final one.
-func (t *Table) CheckpointsDeleted(g *Gang) {
+// MarkCheckpointsDeleted records that the blob store has none of an ended gang's checkpoints, other than the final one.
+func (t *Table) MarkCheckpointsDeleted(g *Gang) {
 	r := t.edit(g)
 	r.HasCheckpointData = false
 	r.Saved = nil
@@ -178,7 +178,7 @@ func (g *Gang) FatalSignals() uint64 { return g.rec.FatalSignals }
 // WithholdSignals replaces the gang's FatalSignals.
 func (t *Table) WithholdSignals(g *Gang, signals uint64) { t.edit(g).FatalSignals = signals }
 
-// WriteTime returns how long a plain program took to write its last requested save, or 0.
+// WriteTime returns how long an ordinary program took to write its last requested save, or 0.
 func (g *Gang) WriteTime() time.Duration { return time.Duration(g.rec.WriteMillis) * time.Millisecond }
 
 // SetWriteTime replaces WriteTime.
@@ -186,7 +186,7 @@ func (t *Table) SetWriteTime(g *Gang, d time.Duration) {
 	t.editLazily(g).WriteMillis = d.Milliseconds()
 }
 
-// UploadTime returns how long the nodes took to upload a plain program's last checkpoint, or 0.
+// UploadTime returns how long the nodes took to upload an ordinary program's last checkpoint, or 0.
 func (g *Gang) UploadTime() time.Duration { return time.Duration(g.rec.UploadSeconds) * time.Second }
 
 // SetUploadTime replaces UploadTime. Like SetSaveCost, it writes the record only if the time exceeds slowSave and has
@@ -200,7 +200,7 @@ func (t *Table) SetUploadTime(g *Gang, d time.Duration) {
 	edit(g).UploadSeconds = int(d / time.Second)
 }
 
-// SaveCost returns the measured time from a stop order until the attempt can end, or 0. For a plain program, it omits
+// SaveCost returns the measured time from a stop order until the attempt can end, or 0. For an ordinary program, it omits
 // the upload.
 func (g *Gang) SaveCost() time.Duration { return time.Duration(g.rec.SaveSeconds) * time.Second }
 

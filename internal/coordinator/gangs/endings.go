@@ -24,7 +24,7 @@ func (t *Table) recordEnding(g *Gang) {
 	}
 	t.edit(g).Unannounced = true
 	t.unannounced[g.groupID()] = true
-	t.step.Act(msg.EndingRecorded{})
+	t.step.AddAction(msg.EndingRecorded{})
 }
 
 func (x *Index) allEnded(id gang.ID) bool {
@@ -32,8 +32,8 @@ func (x *Index) allEnded(id gang.ID) bool {
 	return group.ended == len(group.gangs)
 }
 
-// Announced clears the unannounced marks of gangs and arrays, which may then be archived.
-func (t *Table) Announced(ids []gang.ID) {
+// MarkAnnounced clears the unannounced marks of gangs and arrays, which may then be archived.
+func (t *Table) MarkAnnounced(ids []gang.ID) {
 	for _, id := range ids {
 		delete(t.unannounced, id)
 		for _, g := range t.Elements(id) {

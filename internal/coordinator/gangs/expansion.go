@@ -65,8 +65,8 @@ func (t *Table) recall(s *ganginfo.Status) {
 	g := &Gang{rec: s.Record, spec: new(*s.Spec), storage: storageNew}
 	g.spec.Submission = nil // another submission may have reused its idempotency key
 	t.insert(g)
-	t.Keep(g)
-	t.step.Cut() // start a new transaction, so that it holds both the specification and the record
+	t.CountAsKept(g)
+	t.step.EndBatch() // start a new transaction, so that it holds both the specification and the record
 	t.edit(g)
 }
 

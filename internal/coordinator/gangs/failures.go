@@ -33,7 +33,7 @@ func (q *Queue) Fail(g *Gang, kind failure.Kind, why string, culprit *lanes.Lane
 	g.failure = kind
 	ownFault := kind == failure.RunnerFailed && len(g.failedMembers) > 0
 	if verdict.AvoidNode && culprit != nil && !ownFault {
-		q.gangs.Avoid(g, culprit.Node())
+		q.gangs.AvoidNode(g, culprit.Node())
 	}
 	next = gang.Preempting
 	pause := verdict.Pause
@@ -58,16 +58,16 @@ func (q *Queue) Fail(g *Gang, kind failure.Kind, why string, culprit *lanes.Lane
 	return next, target
 }
 
-// ProgramExited records that a member's ordinary program has failed without being stopped. Call it before Fail, so
+// RecordProgramFailure records that a member's ordinary program has failed without being stopped. Call it before Fail, so
 // that the gang does not blame and avoid the node.
-func (t *Table) ProgramExited(g *Gang, member int) {
+func (t *Table) RecordProgramFailure(g *Gang, member int) {
 	if !slices.Contains(g.failedMembers, member) {
 		g.failedMembers = append(g.failedMembers, member)
 	}
 }
 
-// ExitedOnSignal records that a member's program has exited in response to a checkpoint signal.
-func (t *Table) ExitedOnSignal(g *Gang, member int) {
+// MarkExitedOnSignal records that a member's program has exited in response to a checkpoint signal.
+func (t *Table) MarkExitedOnSignal(g *Gang, member int) {
 	if !slices.Contains(g.signalledMembers, member) {
 		g.signalledMembers = append(g.signalledMembers, member)
 	}
@@ -93,8 +93,8 @@ func (q *Queue) FailInstead(g *Gang, why string, culprit *lanes.Lane, startupSte
 // SuspectHang records that all ranks have stalled. Stopping them may then reveal which one caused the hang: see BlameHang.
 func (t *Table) SuspectHang(g *Gang) { g.cause = causeHang }
 
-// PeerLost records that only a peer has reported the failure, so that a later report may correct the cause.
-func (t *Table) PeerLost(g *Gang) {
+// MarkPeerLost records that only a peer has reported the failure, so that a later report may correct the cause.
+func (t *Table) MarkPeerLost(g *Gang) {
 	if g.rec.State == gang.Recovering {
 		g.cause = causeGuessed
 	}
@@ -139,9 +139,9 @@ type invalidStart struct {
 	attempt int
 }
 
-// TemplateRejected records that a node could not start the template. It returns the first node that failed in this
+// RecordTemplateRejection records that a node could not start the template. It returns the first node that failed in this
 // way. repeated is true if that was on another node, or in an earlier attempt.
-func (t *Table) TemplateRejected(g *Gang, node string) (first string, repeated bool) {
+func (t *Table) RecordTemplateRejection(g *Gang, node string) (first string, repeated bool) {
 	this := invalidStart{node, g.rec.Attempt}
 	g.firstInvalid = cmp.Or(g.firstInvalid, this)
 	return g.firstInvalid.node, g.firstInvalid != this
@@ -173,7 +173,7 @@ func (t *Table) spendRetry(g *Gang, party gang.Party, startupStep int) {
 	if s := r.NewestCheckpoint(); s != nil {
 		step = s.Step
 	}
-	managesOwnCheckpoints := g.plain && g.spec.Checkpoint == nil && r.State == gang.Running
+	managesOwnCheckpoints := g.ordinary && g.spec.Checkpoint == nil && r.State == gang.Running
 	if step > r.FailedAtStep && step != startupStep || managesOwnCheckpoints && party == gang.PartyNode && t.step.Now().Sub(g.runBegan) >= presumedProgress {
 		r.Failures = 0
 	}
@@ -192,7 +192,7 @@ func (t *Table) CorrectCause(g *Gang, l *lanes.Lane, kind failure.Kind, why stri
 // Blame attributes the failure to a lane, whose node the gang then avoids.
 func (t *Table) Blame(g *Gang, l *lanes.Lane, why string) {
 	t.CorrectCause(g, l, failure.RunnerFailed, why)
-	t.Avoid(g, l.Node())
+	t.AvoidNode(g, l.Node())
 }
 
 // CorrectAndRefund replaces a guessed failure with a cause that costs no retry and no backoff.

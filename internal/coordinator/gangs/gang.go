@@ -152,15 +152,15 @@ func (g *Gang) NotBefore() time.Time            { return g.notBefore }
 func (g *Gang) OperatorHold() bool              { return g.rec.OperatorHold }
 func (g *Gang) Guaranteed() bool                { return g.rec.Guaranteed }
 func (g *Gang) PerNode() int                    { return g.rec.PerNode }
-func (g *Gang) IsPlainProgram() bool            { return g.plain }
+func (g *Gang) IsOrdinaryProgram() bool         { return g.ordinary }
 func (g *Gang) Progress() client.Progress       { return g.progress }
 func (g *Gang) Publication() Publication        { return g.publication }
 func (g *Gang) ReadyBy() time.Time              { return g.readyBy }
 func (g *Gang) Record() gang.Record             { return g.rec }
-func (g *Gang) Resumed() *gang.Saved            { return copyOf(g.resumed) }
+func (g *Gang) ResumeCheckpoint() *gang.Saved   { return copyOf(g.resumed) }
 func (g *Gang) RunBegan() time.Time             { return g.runBegan }
 func (g *Gang) RunMillis() int64                { return g.rec.RunMillis }
-func (g *Gang) Saved() []gang.Saved             { return g.rec.Saved }
+func (g *Gang) SavedCheckpoints() []gang.Saved  { return g.rec.Saved }
 func (g *Gang) HasCheckpointData() bool         { return g.rec.HasCheckpointData }
 func (g *Gang) Seq() uint64                     { return g.rec.Seq }
 func (g *Gang) Size() int                       { return g.rec.Size() }
@@ -170,12 +170,12 @@ func (g *Gang) State() gang.State               { return g.rec.State }
 func (g *Gang) StepTime() time.Duration         { return g.stepTime }
 func (g *Gang) SteppedAt() time.Time            { return g.steppedAt }
 func (g *Gang) StoreOutage() bool               { return g.storeOutage }
-func (g *Gang) Target() gang.State              { return g.rec.Target }
+func (g *Gang) TargetState() gang.State         { return g.rec.Target }
 func (g *Gang) Template() string                { return g.rec.Template }
 func (g *Gang) Tenant() string                  { return g.rec.Tenant }
 func (g *Gang) Tier() string                    { return g.rec.Tier }
 func (g *Gang) Times() gang.Times               { return g.rec.Times }
-func (g *Gang) Unlisted() int                   { return g.rec.Unlisted }
+func (g *Gang) UnlistedAttempt() int            { return g.rec.Unlisted }
 func (g *Gang) Utilization() gang.Utilization   { return g.rec.Utilization }
 func (g *Gang) Why() string                     { return g.rec.Why }
 

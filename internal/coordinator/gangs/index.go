@@ -43,8 +43,8 @@ func (x *Index) OfRun(r msg.Run) *Gang {
 	return nil
 }
 
-// Active returns the gang whose current attempt is r, if it is launching or running, and otherwise nil.
-func (x *Index) Active(r msg.Run) *Gang {
+// ActiveOfRun returns the gang whose current attempt is r, if it is launching or running, and otherwise nil.
+func (x *Index) ActiveOfRun(r msg.Run) *Gang {
 	if g := x.OfRun(r); g != nil && (g.rec.State == gang.Launching || g.rec.State == gang.Running) {
 		return g
 	}

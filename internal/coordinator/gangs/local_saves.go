@@ -15,9 +15,9 @@ func (g *Gang) ResumesLocally() bool {
 	return g.resumed != nil && len(g.rec.Local) > 0 && g.rec.Local[0].Is(*g.resumed)
 }
 
-// SavedLocally records a save that is complete on the nodes of the current attempt. leaving is true if the gang has
+// RecordLocalSave records a save that is complete on the nodes of the current attempt. leaving is true if the gang has
 // stopped in order to run on other GPUs.
-func (t *Table) SavedLocally(g *Gang, s gang.Saved, leaving bool) {
+func (t *Table) RecordLocalSave(g *Gang, s gang.Saved, leaving bool) {
 	t.edit(g).AddLocalSave(gang.LocalSave{Saved: s, Nodes: g.nodeIDs(), MustUpload: leaving})
 	g.resumableAtHome = false
 }
@@ -37,24 +37,24 @@ func (t *Table) DropLocalSaves(g *Gang, match func(gang.LocalSave) bool) {
 	}
 }
 
-// LocalSaveCommitted turns a local save into a checkpoint.
-func (t *Table) LocalSaveCommitted(g *Gang, s gang.Saved) {
-	t.Committed(g, s)
+// MarkLocalSaveCommitted turns a local save into a checkpoint.
+func (t *Table) MarkLocalSaveCommitted(g *Gang, s gang.Saved) {
+	t.AddCommittedCheckpoints(g, s)
 	r := t.edit(g)
-	r.DropLocalSaves(func(l gang.LocalSave) bool { return l.Is(s) }) // Committed leaves the local save in place if it is obsolete
+	r.DropLocalSaves(func(l gang.LocalSave) bool { return l.Is(s) }) // AddCommittedCheckpoints leaves the local save in place if it is obsolete
 	r.ReinstateRejected()
 }
 
-// ResumableAtHome records that the gang can resume from its newest local save on the nodes that hold it, and reports
+// MarkResumableLocally records that the gang can resume from its newest local save on the nodes that hold it, and reports
 // whether that is a change. It is not stored, because the nodes report it again to a new leader.
-func (t *Table) ResumableAtHome(g *Gang) bool {
+func (t *Table) MarkResumableLocally(g *Gang) bool {
 	changed := !g.resumableAtHome
 	g.resumableAtHome = true
 	return changed
 }
 
-// AwaitUpload makes the gang wait until its newest local save is in the blob store.
-func (t *Table) AwaitUpload(g *Gang) {
+// RequireUpload makes the gang wait until its newest local save is in the blob store.
+func (t *Table) RequireUpload(g *Gang) {
 	r := t.edit(g)
 	r.Local = slices.Clone(r.Local) // copy first, because copies of the record share the slice
 	r.Local[0].MustUpload = true

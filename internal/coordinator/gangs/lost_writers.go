@@ -24,9 +24,9 @@ func (q *Queue) LostWriterWait(g *Gang) time.Duration {
 	return q.engine.Tier(g.Tier()).LostWriterWait
 }
 
-// AwaitWriter delays a gang's restart until the lost writer is confirmed to have stopped, the wait expires, or a user
+// HoldForLostWriter delays a gang's restart until the lost writer is confirmed to have stopped, the wait expires, or a user
 // waives it.
-func (q *Queue) AwaitWriter(g *Gang, writer gang.LostWriter) {
+func (q *Queue) HoldForLostWriter(g *Gang, writer gang.LostWriter) {
 	q.setLostWriters(g, append(slices.Clip(g.rec.LostWriters), writer))
 }
 

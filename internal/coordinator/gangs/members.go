@@ -35,15 +35,17 @@ func (g *Gang) MemberRun(l *lanes.Lane, member int) msg.StartRun {
 	}
 }
 
-// Unfinished reports whether the lane runs a member of the gang's current attempt that has not succeeded yet.
-func (g *Gang) Unfinished(l *lanes.Lane) bool { return l.Run() == g.Run() && l.Stage() < lanes.Done }
+// HasUnfinishedMemberOn reports whether the lane runs a member of the gang's current attempt that has not succeeded yet.
+func (g *Gang) HasUnfinishedMemberOn(l *lanes.Lane) bool {
+	return l.Run() == g.Run() && l.Stage() < lanes.Done
+}
 
-// MemberZeroSucceeded records that member 0's ranks have succeeded. Its output may not be stored yet.
-func (t *Table) MemberZeroSucceeded(g *Gang) { g.memberZeroDone = true }
+// MarkMemberZeroSucceeded records that member 0's ranks have succeeded. Its output may not be stored yet.
+func (t *Table) MarkMemberZeroSucceeded(g *Gang) { g.memberZeroDone = true }
 
 // EndedByMemberZero reports whether an active gang has end_with_member_0, and member 0 has succeeded.
 func (g *Gang) EndedByMemberZero() bool {
-	return g.spec.EndWithMemberZero && (g.memberZeroDone || !g.Unfinished(g.lanes[0]))
+	return g.spec.EndWithMemberZero && (g.memberZeroDone || !g.HasUnfinishedMemberOn(g.lanes[0]))
 }
 
 // AllKeepersKnown reports whether all members' keepers have connected in this term. After a failover, that takes a moment.
@@ -60,7 +62,7 @@ func (g *Gang) AwaitsDispatch() bool {
 // UnresponsiveMember returns the unfinished lane that has had an unresponsive GPU longest, or nil.
 func (g *Gang) UnresponsiveMember() (longest *lanes.Lane) {
 	for _, l := range g.lanes {
-		if !l.Unresponsive().Since.IsZero() && g.Unfinished(l) && (longest == nil || l.Unresponsive().Since.Before(longest.Unresponsive().Since)) {
+		if !l.UnresponsiveGPU().Since.IsZero() && g.HasUnfinishedMemberOn(l) && (longest == nil || l.UnresponsiveGPU().Since.Before(longest.UnresponsiveGPU().Since)) {
 			longest = l
 		}
 	}
@@ -87,5 +89,5 @@ func (g *Gang) OnlyUploadsLeft() bool {
 	})
 }
 
-// StoreWaited records that a member has had to wait for the blob store.
-func (t *Table) StoreWaited(g *Gang) { g.storeOutage = true }
+// RecordStoreWait records that a member has had to wait for the blob store.
+func (t *Table) RecordStoreWait(g *Gang) { g.storeOutage = true }

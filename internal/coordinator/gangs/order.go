@@ -110,7 +110,7 @@ func (q *Queue) permutePositions(queued []*Gang, from, to int) {
 	}
 	reordered := slices.Insert(slices.Delete(slices.Clone(queued), from, from+1), to, queued[from])
 	ev := make(scheduler.Reorder, len(reordered))
-	q.step.Cut()
+	q.step.EndBatch()
 	for i, o := range reordered {
 		ev[i] = scheduler.Place{ID: o.rec.ID, Seq: positions[i]}
 		r := q.gangs.edit(o)
@@ -119,6 +119,6 @@ func (q *Queue) permutePositions(queued []*Gang, from, to int) {
 			r.Order = 0
 		}
 	}
-	q.step.Cut() // store the new positions atomically
+	q.step.EndBatch() // store the new positions atomically
 	q.engine.Report(ev, "reorder")
 }

@@ -16,8 +16,8 @@ const resumeGrace = 5 * time.Minute
 // seenInterval is how often RecordRunning writes the record. It limits the run time that DeductPause can mistake for a pause.
 const seenInterval = 5 * time.Minute
 
-// Resumed ends a member's pause, and deducts it from the run time. Overlapping pauses of several members are deducted once.
-func (t *Table) Resumed(g *Gang, pausedAt time.Time) {
+// EndPause ends a member's pause, and deducts it from the run time. Overlapping pauses of several members are deducted once.
+func (t *Table) EndPause(g *Gang, pausedAt time.Time) {
 	now := t.step.Now()
 	times := &t.edit(g).Times
 	if !g.runBegan.IsZero() {
@@ -27,7 +27,7 @@ func (t *Table) Resumed(g *Gang, pausedAt time.Time) {
 		g.runBegan = g.runBegan.Add(paused)
 	}
 	times.Resumed = max(gang.Millis(now), times.Resumed+1)
-	t.GPUWatch(g).Excuse(now)
+	t.GPUWatch(g).ExcuseIdleness(now)
 }
 
 // DeductPause deducts a possible pause from the run time. Call it before the attempt ends.
@@ -46,13 +46,13 @@ func (t *Table) DeductPause(g *Gang, laneGone bool) {
 	}
 	for _, l := range g.lanes {
 		if !l.PausedAt().IsZero() {
-			t.Resumed(g, l.PausedAt())
+			t.EndPause(g, l.PausedAt())
 			return
 		}
-		unreported = unreported && (l.Awaited() && l.WritesVolume() || !g.Unfinished(l))
+		unreported = unreported && (l.AwaitsReconnect() && l.WritesVolume() || !g.HasUnfinishedMemberOn(l))
 	}
-	if since := time.UnixMilli(lastSeenRunning).Add(g.lanes[0].LostAfter()); unreported && slices.ContainsFunc(g.lanes, g.Unfinished) && since.Before(t.step.Now()) {
-		t.Resumed(g, since)
+	if since := time.UnixMilli(lastSeenRunning).Add(g.lanes[0].LostAfter()); unreported && slices.ContainsFunc(g.lanes, g.HasUnfinishedMemberOn) && since.Before(t.step.Now()) {
+		t.EndPause(g, since)
 	}
 }
 
@@ -64,7 +64,7 @@ func (t *Table) RecordRunning(g *Gang) {
 		return
 	}
 	if slices.ContainsFunc(g.lanes, func(l *lanes.Lane) bool {
-		return g.Unfinished(l) && l.WritesVolume() && l.Connected() && !l.Replaying(now)
+		return g.HasUnfinishedMemberOn(l) && l.WritesVolume() && l.Connected() && !l.Replaying(now)
 	}) {
 		t.edit(g).SeenRunning = gang.Millis(now)
 	}

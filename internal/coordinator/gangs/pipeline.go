@@ -25,7 +25,7 @@ func (q *Queue) AdvancePipelines(end func(g *Gang, outcome gang.State, why strin
 		ids := step.SortedKeys(due)
 		clear(due) // ending a gang can make further groups due
 		for _, id := range ids {
-			q.step.Cut() // store a dependency's end before its consequences
+			q.step.EndBatch() // store a dependency's end before its consequences
 			q.advanceGroup(q.gangs.Elements(id), end)
 		}
 	}
@@ -76,7 +76,7 @@ func (q *Queue) unblock(g *Gang) {
 	r.Times.Queued = max(r.Times.Queued, gang.Millis(q.step.Now()))
 	if r.Attempt == 0 {
 		r.Unblocked = gang.Millis(q.step.Now())
-		q.describer.Arrived(g)
+		q.describer.RecordArrival(g)
 	}
 	if !q.step.Now().Before(g.notBefore) {
 		q.enqueue(g)

@@ -134,9 +134,11 @@ func (x *pipelineIndex) remove(g *Gang) {
 	}
 }
 
-// Needed reports whether an ended gang must stay in Consul. It must while it is part of an unfinished pipeline, or
+// MustStayInConsul reports whether an ended gang must stay in Consul. It must while it is part of an unfinished pipeline, or
 // its webhook event is not stored yet.
-func (x *Index) Needed(g *Gang) bool { return x.unannounced[g.groupID()] || x.InLivePipeline(g) }
+func (x *Index) MustStayInConsul(g *Gang) bool {
+	return x.unannounced[g.groupID()] || x.InLivePipeline(g)
+}
 
 // InLivePipeline reports whether a gang that has not ended depends on g, or is in the same array.
 func (x *Index) InLivePipeline(g *Gang) bool {

@@ -47,21 +47,21 @@ func (t *Table) NextDeadline(g *Gang, limit time.Time) time.Time {
 
 // ObserveStage records the stage that a rank has entered, such as "decode". The gang's progress shows the stage of rank 0.
 func (t *Table) ObserveStage(l *lanes.Lane, in msg.KeeperStage) {
-	g := t.Active(in.Run)
+	g := t.ActiveOfRun(in.Run)
 	if g == nil || !t.ObserveRank(g, in.Rank, l) {
 		return
 	}
-	t.Watch(g).Stage(t.step.Now(), in.Stage)
+	t.Watch(g).RecordStage(t.step.Now(), in.Stage)
 	if in.Rank == 0 && g.progress.Stage != in.Stage {
 		g.progress.Stage = in.Stage
 		t.step.Notify(g.rec.ID)
 	}
 }
 
-// Advance records that a rank has completed a step out of totalSteps, and reports whether the slowest rank has advanced.
-func (t *Table) Advance(g *Gang, totalSteps int, in msg.RankStep) bool {
+// RecordRankStep records that a rank has completed a step out of totalSteps, and reports whether the slowest rank has advanced.
+func (t *Table) RecordRankStep(g *Gang, totalSteps int, in msg.RankStep) bool {
 	g.stepsByRank[in.Rank] = in.I
-	t.Stepped(g, in.I, in.Took())
+	t.RecordFastestStep(g, in.I, in.Took())
 	slowest := in.I
 	if len(g.stepsByRank) < len(g.rec.Members) { // some ranks have not reported; every member has at least one
 		slowest = 0
@@ -80,9 +80,9 @@ func (t *Table) Advance(g *Gang, totalSteps int, in msg.RankStep) bool {
 	return true
 }
 
-// Stepped records the fastest rank's step, and updates the step time. work is the time that the rank spent on the
+// RecordFastestStep records the fastest rank's step, and updates the step time. work is the time that the rank spent on the
 // step, excluding its waits for other ranks.
-func (t *Table) Stepped(g *Gang, done int, work time.Duration) {
+func (t *Table) RecordFastestStep(g *Gang, done int, work time.Duration) {
 	if done <= g.fastestStep {
 		return
 	}
@@ -98,9 +98,9 @@ func (t *Table) Stepped(g *Gang, done int, work time.Duration) {
 // StepsOf returns how many steps a rank is known to have completed.
 func (g *Gang) StepsOf(rank int) int { return g.stepsByRank[rank] }
 
-// FirstStep records the time of the attempt's first step if the report includes that step, and reports whether it
+// RecordFirstStep records the time of the attempt's first step if the report includes that step, and reports whether it
 // did. If a new leader sees only later steps, the time stays unknown.
-func (t *Table) FirstStep(g *Gang, in msg.RankStep) bool {
+func (t *Table) RecordFirstStep(g *Gang, in msg.RankStep) bool {
 	first := in.I
 	from := 0
 	if len(in.Past) > 0 {
@@ -124,15 +124,15 @@ func (t *Table) ClaimFirstStep(g *Gang) (first bool) {
 	return first
 }
 
-// RunsPlainProgram records that the ranks report no steps. Saves count as steps instead, from the newest checkpoint on.
-func (t *Table) RunsPlainProgram(g *Gang) {
-	g.plain = true
+// MarkOrdinaryProgram records that the ranks report no steps. Saves count as steps instead, from the newest checkpoint on.
+func (t *Table) MarkOrdinaryProgram(g *Gang) {
+	g.ordinary = true
 	if s := g.rec.NewestCheckpoint(); s != nil {
 		g.fastestStep = s.Step
 	}
 }
 
-// CountSave advances a plain program to the step of a save that was ordered.
+// CountSave advances an ordinary program to the step of a save that was ordered.
 func (t *Table) CountSave(g *Gang, saveStep int) { g.fastestStep = saveStep }
 
 // SaveProgressed postpones hang detection while a checkpoint is being written.

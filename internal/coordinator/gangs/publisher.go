@@ -73,7 +73,7 @@ func (p *Publisher) tryPublish(g *Gang) {
 		g.storeOutage = g.storeOutage || publication.Missing
 		p.setCause(g, u.describe(p.sinceEnd(g)))
 	default:
-		p.step.Act(g.manifest(p.step.Now()))
+		p.step.AddAction(g.manifest(p.step.Now()))
 		return
 	}
 	p.unpublished[g.rec.ID] = g

@@ -18,8 +18,8 @@ type Describer interface {
 	ForEngine(*Gang) scheduler.Gang
 	// Held reports whether the engine must not start the gang.
 	Held(*Gang) bool
-	// Arrived is called when a gang first becomes eligible to start.
-	Arrived(*Gang)
+	// RecordArrival is called when a gang first becomes eligible to start.
+	RecordArrival(*Gang)
 }
 
 // Queue moves queued gangs into and out of the engine, and delays those that are backing off after a failure.
@@ -45,8 +45,8 @@ func NewQueue(s *step.Step, engine *feed.Engine, table *Table, registry *templat
 	}
 }
 
-// AwaitBackoff keeps a queued gang out of the engine until its notBefore.
-func (q *Queue) AwaitBackoff(g *Gang) { q.delayed[g.rec.ID] = g }
+// HoldForBackoff keeps a queued gang out of the engine until its notBefore.
+func (q *Queue) HoldForBackoff(g *Gang) { q.delayed[g.rec.ID] = g }
 
 // BackingOff returns the gangs that are out of the engine only because of a backoff, sorted by ID.
 func (q *Queue) BackingOff() (out []*Gang) {
@@ -107,8 +107,8 @@ func (q *Queue) Resubmit(g *Gang) {
 	q.enqueue(g)
 }
 
-// CheckpointChanged reports a queued gang's new checkpoint, and the nodes that hold it, to the engine.
-func (q *Queue) CheckpointChanged(g *Gang) {
+// ReportCheckpointChange reports a queued gang's new checkpoint, and the nodes that hold it, to the engine.
+func (q *Queue) ReportCheckpointChange(g *Gang) {
 	if g.inEngine {
 		current := g.ForEngine()
 		q.engine.Report(scheduler.CheckpointSet{ID: current.ID, Home: current.Home, Upload: current.Upload, Done: current.Done}, "update the checkpoint of gang %s", current.ID)
@@ -138,7 +138,7 @@ func (q *Queue) Add(accepted []*Gang, validated map[string]msg.Template) {
 				q.setInEngine(g, true)
 				together = append(together, scheduler.Submit{Gang: q.describer.ForEngine(g)})
 			}
-			q.describer.Arrived(g)
+			q.describer.RecordArrival(g)
 		}
 		q.gangs.insert(g)
 		q.templates.Read(g.rec.Template, validated[g.rec.Template])
@@ -193,7 +193,7 @@ func (q *Queue) Requeue(g *Gang) {
 	g.cause = causeKnown
 	g.resumeFromNewest()
 	if q.step.Now().Before(g.notBefore) {
-		q.AwaitBackoff(g)
+		q.HoldForBackoff(g)
 	} else {
 		q.enqueue(g)
 	}
@@ -203,7 +203,7 @@ func (q *Queue) Requeue(g *Gang) {
 func (q *Queue) Delay(g *Gang, d time.Duration) {
 	q.Dequeue(g)
 	g.notBefore = q.step.Now().Add(d)
-	q.AwaitBackoff(g)
+	q.HoldForBackoff(g)
 }
 
 // Respecify replaces a gang's specification.

@@ -78,8 +78,8 @@ type keptGangs struct {
 	checkAt  time.Time
 }
 
-// Keep counts an ended gang that stays in Consul against the queue's limit.
-func (t *Table) Keep(g *Gang) {
+// CountAsKept counts an ended gang that stays in Consul against the queue's limit.
+func (t *Table) CountAsKept(g *Gang) {
 	t.kept.gangs = append(t.kept.gangs, g)
 	t.kept.byTenant[g.rec.Tenant]++
 }
@@ -92,7 +92,7 @@ func (t *Table) ReleaseKept(limit int) (released []*Gang) {
 	}
 	k.checkAt = t.step.Now().Add(keptInterval)
 	k.gangs = slices.DeleteFunc(k.gangs, func(g *Gang) bool {
-		if len(released) >= limit || t.Needed(g) {
+		if len(released) >= limit || t.MustStayInConsul(g) {
 			return false
 		}
 		released = append(released, g)
@@ -102,8 +102,8 @@ func (t *Table) ReleaseKept(limit int) (released []*Gang) {
 	return released
 }
 
-// Unkeep undoes Keep for one gang.
-func (t *Table) Unkeep(g *Gang) {
+// UncountAsKept undoes CountAsKept for one gang.
+func (t *Table) UncountAsKept(g *Gang) {
 	if i := slices.Index(t.kept.gangs, g); i >= 0 {
 		t.kept.gangs = slices.Delete(t.kept.gangs, i, i+1)
 		t.kept.uncount(g)

@@ -41,15 +41,15 @@ func (t *Table) Stop(g *Gang, to, target gang.State, why string, culprit *lanes.
 	if r.EndedAttempt() == nil {
 		t.RecordAttempt(g, r.Why, culprit)
 	}
-	t.engine.Ending(g.Run())
+	t.engine.ReportEnding(g.Run())
 	if to == gang.Stopping && g.teardown == teardownYield {
 		g.teardown = teardownPrompt
 	}
 	return true
 }
 
-// Preempted records the cause of a preemption in the attempt that has just ended, and reports whether there is such an attempt.
-func (t *Table) Preempted(g *Gang, stop scheduler.Stop, mode scheduler.Mode) bool {
+// RecordPreemption records the cause of a preemption in the attempt that has just ended, and reports whether there is such an attempt.
+func (t *Table) RecordPreemption(g *Gang, stop scheduler.Stop, mode scheduler.Mode) bool {
 	a := t.edit(g).EndedAttempt()
 	if a != nil {
 		a.Cause = string(stop.Cause)
@@ -93,7 +93,7 @@ func (t *Table) TearDownAfter(g *Gang, e msg.KeeperError) {
 
 // MustKillRanks reports whether a stopped gang's ranks are killed and its lanes closed, without waiting for the ranks to stop.
 func (g *Gang) MustKillRanks() bool {
-	return g.teardown == teardownKill || g.teardown != teardownYield && g.plain
+	return g.teardown == teardownKill || g.teardown != teardownYield && g.ordinary
 }
 
 // YieldOrder returns the order that makes a lane end its run and stay open.

@@ -90,12 +90,12 @@ func outputBytes(n, bytesEach int) int { return n*bytesEach + min(n, gang.MaxOut
 
 // create stores new gangs, all or none.
 func (t *Table) create(gangs []*Gang) {
-	t.step.Cut()
+	t.step.EndBatch()
 	suffixes := make([]string, len(gangs))
 	for i, g := range gangs {
 		suffixes[i] = t.edit(g).ID.Suffix()
 	}
-	t.step.CutBetween(func() (begin, commit gang.Batch) { return recovery.Markers(suffixes) })
+	t.step.EndBatchWithMarkers(func() (begin, commit gang.Batch) { return recovery.Markers(suffixes) })
 }
 
 // ChargeBytes implements lanes.Gangs.

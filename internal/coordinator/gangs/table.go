@@ -38,7 +38,7 @@ func NewTable(s *step.Step, engine *feed.Engine, registry *templates.Registry, n
 func (t *Table) move(g *Gang, to gang.State) bool {
 	next, err := g.rec.State.Next(to)
 	if err != nil {
-		t.step.Fault("change state of gang %s: %w", g.rec.ID, err)
+		t.step.ReportInternalError("change state of gang %s: %w", g.rec.ID, err)
 		return false
 	}
 	t.edit(g).State = next
@@ -134,7 +134,7 @@ func (t *Table) Restore(rec *gang.Record, spec *gang.Spec) *Gang {
 	if g.specLost {
 		g.spec = &gang.Spec{Name: string(rec.ID), Template: rec.Template, Tenant: rec.Tenant, Tier: rec.Tier, GPUs: rec.GPUs}
 		if !rec.State.Terminal() {
-			t.step.Fault("restore gang %s: its specification is missing from Consul; its parameters are lost", rec.ID)
+			t.step.ReportInternalError("restore gang %s: its specification is missing from Consul; its parameters are lost", rec.ID)
 		}
 	}
 	g.rec.UpgradeRetention(g.spec)

@@ -54,8 +54,10 @@ func (m *Meter) Sample(now time.Time, idle, overhead, running int) {
 	}
 }
 
-// Lose records run time that has to be repeated.
-func (m *Meter) Lose(gpus int, d time.Duration) { m.totals.Lost += float64(gpus) * max(0, d.Seconds()) }
+// RecordLostTime records run time that has to be repeated.
+func (m *Meter) RecordLostTime(gpus int, d time.Duration) {
+	m.totals.Lost += float64(gpus) * max(0, d.Seconds())
+}
 
 // Totals returns the totals since the first sample.
 func (m *Meter) Totals() Totals { return m.totals }

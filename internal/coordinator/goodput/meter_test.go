@@ -20,7 +20,7 @@ func TestRecent_CoversTheLastHour(t *testing.T) {
 	}
 	expect(1, 8, 0, 0, 0, 0)
 	expect(10, 1, 1, 6, 0.75, 10*time.Minute)
-	m.Lose(4, 10*time.Minute)
+	m.RecordLostTime(4, 10*time.Minute)
 	expect(10, 1, 1, 6, 0.5, 20*time.Minute)
 	expect(60, 0, 0, 8, 1, time.Hour)
 }

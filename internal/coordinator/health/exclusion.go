@@ -24,13 +24,13 @@ type exclusion struct {
 	applied bool
 }
 
-// NodeFailed takes a node that has failed a check out of service, as soon as the breaker permits.
-func (j *Judge) NodeFailed(node string, check cluster.HealthCheck, why string) {
+// HandleNodeCheckFailure takes a node that has failed a check out of service, as soon as the breaker permits.
+func (j *Judge) HandleNodeCheckFailure(node string, check cluster.HealthCheck, why string) {
 	j.exclude(node, check, why, exclusionTTL)
 }
 
-// NodePassed ends the exclusion that NodeFailed started for the same check.
-func (j *Judge) NodePassed(node string, check cluster.HealthCheck) {
+// HandleNodeCheckPass ends the exclusion that HandleNodeCheckFailure started for the same check.
+func (j *Judge) HandleNodeCheckPass(node string, check cluster.HealthCheck) {
 	j.endExclusions(node, func(e exclusion) bool { return e.cause == check })
 }
 

@@ -70,8 +70,8 @@ func (g *Gate) afterQuarantine(q gang.Quarantine, now time.Time) {
 	g.gpus.Put(q.UUID, r)
 }
 
-// Confirm records that a check has run and failed on these GPUs. It extends each wait that has an expiry.
-func (g *Gate) Confirm(uuids []string, now time.Time) {
+// RecordFailure records that a check has run and failed on these GPUs. It extends each wait that has an expiry.
+func (g *Gate) RecordFailure(uuids []string, now time.Time) {
 	for _, uuid := range uuids {
 		if r, _ := g.gpus.Get(uuid); r.Until != 0 {
 			r.Until = gang.Millis(now.Add(ConfirmedTTL))
@@ -156,9 +156,9 @@ func (g *Gate) Reason(uuid string) (string, bool) {
 	}
 }
 
-// Pass releases the GPUs of a successful check that began at the given time. A GPU stays withheld if a later event
+// RecordPass releases the GPUs of a successful check that began at the given time. A GPU stays withheld if a later event
 // has required another check.
-func (g *Gate) Pass(uuids []string, began time.Time) {
+func (g *Gate) RecordPass(uuids []string, began time.Time) {
 	for _, uuid := range uuids {
 		if r, _ := g.gpus.Get(uuid); r.Since <= gang.Millis(began) {
 			g.gpus.Delete(uuid)

@@ -24,9 +24,9 @@ const (
 	tenantPercent = 1
 )
 
-// WrongResults decides whether to quarantine the GPUs that computed a gang's wrong results, and reports whether they
+// HandleWrongResults decides whether to quarantine the GPUs that computed a gang's wrong results, and reports whether they
 // are now quarantined. It quarantines all or none, because any of them may be the faulty one.
-func (j *Judge) WrongResults(g *gangs.Gang, uuids []string, why string) bool {
+func (j *Judge) HandleWrongResults(g *gangs.Gang, uuids []string, why string) bool {
 	proposed := j.proposedQuarantines(g, uuids, why)
 	if !j.withinTenantLimit(g.Tenant(), proposed) {
 		return j.refuse(g, uuids, "the tenant's gangs have quarantined their share of GPUs")
@@ -115,10 +115,10 @@ func (j *Judge) refuse(g *gangs.Gang, uuids []string, why string) bool {
 	return false
 }
 
-// ProgramBlamed records that a gang's program has proved to be faulty, and ends the quarantines that are based only
+// BlameProgram records that a gang's program has proved to be faulty, and ends the quarantines that are based only
 // on that gang's results. It releases the GPUs without a required check. If that check were broken, each faulty
 // program would otherwise take more GPUs out of service.
-func (j *Judge) ProgramBlamed(id gang.ID) {
+func (j *Judge) BlameProgram(id gang.ID) {
 	for uuid, q := range j.quarantines.All() {
 		if q.Gang == id && basedOnResults(q) {
 			j.quarantines.Delete(uuid)
@@ -132,8 +132,8 @@ func basedOnResults(q gang.Quarantine) bool {
 	return q.Inferred() && q.ConfirmedBy != gang.ConfirmedByCheck
 }
 
-// Confirm records that a GPU has failed the health check for its quarantine that began at since.
-func (j *Judge) Confirm(uuid string, since int64) {
+// ConfirmQuarantine records that a GPU has failed the health check for its quarantine that began at since.
+func (j *Judge) ConfirmQuarantine(uuid string, since int64) {
 	q, _ := j.quarantines.Get(uuid)
 	if !q.Inferred() || q.Since != since {
 		return

@@ -38,7 +38,7 @@ func (p *Pool) idleFor(g Gang, m gang.Member) *Lane {
 	case !slices.Equal(l.rec.UUIDs, uuids) || l.rec.Node != m.Node:
 	case l.rec.Template != g.Template() || version == 0 || l.rec.TemplateVersion != version:
 	case (l.rec.Model != g.Spec().Model || l.rec.Pins != g.Spec().Pins.Key()) && !l.canSwitchFor(g):
-	case l.rec.RunAs != g.Spec().RunAs || l.rec.Profile != g.Spec().Profile || p.TooOldFor(l, g.Run().Gang) || l.couldRepeatFailure(g):
+	case l.rec.RunAs != g.Spec().RunAs || l.rec.Profile != g.Spec().Profile || p.KeeperTooOldFor(l, g.Run().Gang) || l.couldRepeatFailure(g):
 	case g.Spec().ReuseScope() == gang.ReuseNever || l.rec.ReuseScope() == gang.ReuseNever:
 	case l.rec.ReuseScope() == gang.ReuseTenant && l.rec.Tenant != g.Tenant():
 	case l.rec.ReuseScope() != gang.ReuseTenant && g.Spec().ReuseScope() == gang.ReuseTenant: // the lane may have served other tenants
@@ -49,7 +49,7 @@ func (p *Pool) idleFor(g Gang, m gang.Member) *Lane {
 }
 
 // Reuse assigns an idle lane to a member. If the lane has another model, the caller must then call OrderSwitch. If
-// Lane.Resets is true, the caller must instead admit its keeper again.
+// Lane.ResetsBetweenGangs is true, the caller must instead admit its keeper again.
 func (p *Pool) Reuse(l *Lane, g Gang, member int) {
 	if model := g.Spec().Model; model != l.rec.Model {
 		l.load = loadTimer{} // the measured load time was that of another model
@@ -61,16 +61,16 @@ func (p *Pool) Reuse(l *Lane, g Gang, member int) {
 	l.port = 0
 	l.rshTicket = ""
 	l.order = OrderNone
-	if l.Resets() {
+	if l.ResetsBetweenGangs() {
 		l.stage = Admitted
 	}
-	if !l.Switching() && g.PreviousFailure() == failure.ParkingOOM {
+	if !l.SwitchingModel() && g.PreviousFailure() == failure.ParkingOOM {
 		p.reportParked(l) // this report disables preloads
 	}
 }
 
-// Resets reports whether the keeper removes all processes and files after each gang, and prepares the lane again for the next.
-func (l *Lane) Resets() bool { return l.rec.Profile != "" }
+// ResetsBetweenGangs reports whether the keeper removes all processes and files after each gang, and prepares the lane again for the next.
+func (l *Lane) ResetsBetweenGangs() bool { return l.rec.Profile != "" }
 
 // RunCleared records that the keeper has ended the run, and removed its files.
 func (p *Pool) RunCleared(l *Lane) { l.cleared = true }
@@ -79,7 +79,7 @@ func (p *Pool) RunCleared(l *Lane) { l.cleared = true }
 func (l *Lane) Reused() bool { return l.reused }
 
 // EndedIdle reports whether a warm lane is closing without having accepted its gang's run.
-func (l *Lane) EndedIdle() bool { return l.reused && l.retired() && l.stage < Accepted }
+func (l *Lane) EndedIdle() bool { return l.reused && l.retired() && l.stage < RunAccepted }
 
 // Create adds a lane for a member. The lane holds its GPUs immediately. The caller must then call OpenWhenFree.
 func (p *Pool) Create(g Gang, member int, m gang.Member, nodeName string) *Lane {
@@ -128,7 +128,7 @@ func (p *Pool) assign(l *Lane, g Gang, member int) {
 
 // Vacate makes a lane idle once its ranks have stopped. It reports false if the lane must close instead.
 func (p *Pool) Vacate(l *Lane) bool {
-	if !p.Reusable(l) || l.Resets() && !l.cleared { // a gang that never ran has left its files in the lane
+	if !p.Reusable(l) || l.ResetsBetweenGangs() && !l.cleared { // a gang that never ran has left its files in the lane
 		l.order = min(l.order, OrderRun) // clear any pending yield
 		return false
 	}
@@ -163,7 +163,7 @@ func (p *Pool) Detach(l *Lane, settle func(msg.Run)) {
 // couldRepeatFailure reports whether the gang's previous attempt failed in a model switch or through parking, and
 // this lane could fail in the same way. Such a failure spends no retry, so it must not repeat.
 func (l *Lane) couldRepeatFailure(g Gang) bool {
-	switches := l.Switching() || l.rec.Model != g.Spec().Model
+	switches := l.SwitchingModel() || l.rec.Model != g.Spec().Model
 	switch g.PreviousFailure() {
 	case failure.SwitchFailed:
 		return switches
@@ -178,14 +178,14 @@ func (p *Pool) Reusable(l *Lane) bool {
 	if p.cfg.LaneIdle == 0 || !l.Connected() || l.retired() || l.rec.ReuseScope() == gang.ReuseNever {
 		return false
 	}
-	if l.rec.State != gang.LaneIdle && l.rec.State != gang.LaneBusy || l.Resets() && !l.canReset {
+	if l.rec.State != gang.LaneIdle && l.rec.State != gang.LaneBusy || l.ResetsBetweenGangs() && !l.canReset {
 		return false
 	}
-	return p.Outdated(l) == ""
+	return p.OutdatedReason(l) == ""
 }
 
-// Outdated returns why an idle lane must not be reused, or "".
-func (p *Pool) Outdated(l *Lane) string {
+// OutdatedReason returns why an idle lane must not be reused, or "".
+func (p *Pool) OutdatedReason(l *Lane) string {
 	if p.templates.Version(l.rec.Template) > l.rec.TemplateVersion {
 		return "template changed"
 	}

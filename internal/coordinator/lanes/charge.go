@@ -22,7 +22,7 @@ func (p *Pool) charge(l *Lane) {
 	p.step.ReserveRecords(3 + use.Months())
 	bytes := chargeBytes + use.Months()*ledger.MaxMonthBytes
 	if !p.step.Writes().CanBind(bytes + p.gangs.ChargeBytes(l.rec.Gang)) {
-		p.step.Cut()
+		p.step.EndBatch()
 	}
 	p.step.Writes().Bind((*storedLane)(l), bytes)
 	p.edit(l).Charged = true

@@ -25,9 +25,9 @@ const (
 // Retire prevents any reuse of a lane.
 func (p *Pool) Retire(l *Lane) { l.health = max(l.health, laneRetired) }
 
-// GPUFailed retires a lane, and shortens its close deadline, because its runner may hang with the GPU. saveTime is
+// HandleGPUFailure retires a lane, and shortens its close deadline, because its runner may hang with the GPU. saveTime is
 // added to the deadline, for a checkpoint in progress.
-func (p *Pool) GPUFailed(l *Lane, saveTime time.Duration) {
+func (p *Pool) HandleGPUFailure(l *Lane, saveTime time.Duration) {
 	p.Retire(l)
 	l.closeBy = p.step.Now().Add(saveTime + failedGPUCloseTimeout)
 }
@@ -40,7 +40,7 @@ func (p *Pool) BeginClose(l *Lane, why string, run RunDisposition) (empty bool) 
 		return false
 	case gang.LaneLost:
 		if l.Connected() {
-			p.step.Act(msg.RefuseLane{To: l.Keeper(), Reason: "the lane was lost: " + l.rec.Why})
+			p.step.AddAction(msg.RefuseLane{To: l.Keeper(), Reason: "the lane was lost: " + l.rec.Why})
 		}
 		return false
 	case gang.LaneClosing:
@@ -48,14 +48,14 @@ func (p *Pool) BeginClose(l *Lane, why string, run RunDisposition) (empty bool) 
 		p.edit(l).Why = step.Clip(why)
 	}
 	p.moveTo(l, gang.LaneClosing)
-	p.AwaitClose(l)
+	p.SetCloseDeadline(l)
 	switch {
 	case !l.Connected():
 		return l.rec.Allocation == ""
 	case l.rec.Gang == "" || run == RunFinished:
-		p.step.Act(msg.CloseLane{To: l.Keeper(), Reason: why})
+		p.step.AddAction(msg.CloseLane{To: l.Keeper(), Reason: why})
 	default:
-		p.step.Act(msg.CancelRun{To: l.Keeper(), Run: l.Run(), Reason: why, Restarts: run == RunRestarts})
+		p.step.AddAction(msg.CancelRun{To: l.Keeper(), Run: l.Run(), Reason: why, Restarts: run == RunRestarts})
 	}
 	return false
 }
@@ -70,8 +70,8 @@ const (
 	RunRestarts                       // the gang will have another attempt
 )
 
-// AwaitClose sets the close deadline, unless it is already set.
-func (p *Pool) AwaitClose(l *Lane) {
+// SetCloseDeadline sets the close deadline, unless it is already set.
+func (p *Pool) SetCloseDeadline(l *Lane) {
 	if l.closeBy.IsZero() {
 		l.closeBy = p.step.Now().Add(closeTimeout + l.killGrace)
 	}
@@ -97,8 +97,8 @@ func (p *Pool) Abandon(l *Lane, why string) {
 	l.health = laneAbandoned
 }
 
-// Closed records that a lane's processes are gone. It reports false if the lane was already closed.
-func (p *Pool) Closed(l *Lane) bool {
+// MarkClosed records that a lane's processes are gone. It reports false if the lane was already closed.
+func (p *Pool) MarkClosed(l *Lane) bool {
 	if l.rec.State == gang.LaneClosed || !p.moveTo(l, gang.LaneClosed) {
 		return false
 	}

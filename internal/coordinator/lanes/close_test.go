@@ -13,8 +13,8 @@ func TestAbandon_EndsTheCloseDeadline(t *testing.T) {
 	p := &Pool{step: s}
 	start := time.Unix(100, 0)
 	deadline := start.Add(time.Minute)
-	s.Run(start, func() { p.AwaitClose(l) })
-	s.Run(deadline, func() { p.AwaitClose(l) })
+	s.Run(start, func() { p.SetCloseDeadline(l) })
+	s.Run(deadline, func() { p.SetCloseDeadline(l) })
 	if l.CloseOverdue(start) || !l.CloseOverdue(deadline) {
 		t.Fatalf("want the close deadline %v, got lane %+v", deadline, l)
 	}

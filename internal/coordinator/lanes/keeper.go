@@ -53,13 +53,13 @@ func (p *Pool) Admit(in msg.KeeperAdmit) *Lane {
 	}
 	switch {
 	case l.rec.State == gang.LaneClosed:
-		p.step.Act(msg.RefuseLane{To: in.Keeper, Reason: fmt.Sprintf("lane %s is closed: %s", l.rec.ID, l.rec.Why)})
+		p.step.AddAction(msg.RefuseLane{To: in.Keeper, Reason: fmt.Sprintf("lane %s is closed: %s", l.rec.ID, l.rec.Why)})
 		return nil
 	case l.rec.Allocation == "" && l.rec.State == gang.LaneOpening:
 		p.edit(l).Allocation = in.Allocation
 		p.advanceTo(l, Admitted)
 	case l.rec.Allocation != in.Allocation:
-		p.step.Act(msg.RefuseLane{To: in.Keeper, Reason: fmt.Sprintf("lane %s is %s and belongs to allocation %q", l.rec.ID, l.rec.State, l.rec.Allocation)})
+		p.step.AddAction(msg.RefuseLane{To: in.Keeper, Reason: fmt.Sprintf("lane %s is %s and belongs to allocation %q", l.rec.ID, l.rec.State, l.rec.Allocation)})
 		return nil
 	}
 	p.connect(l, in)
@@ -128,7 +128,7 @@ func (l *Lane) PausedAt() time.Time { return l.conn.pausedAt }
 // Resume orders a paused lane to continue, with the given max_run.
 func (p *Pool) Resume(l *Lane, maxRun *time.Duration) {
 	l.conn = keeperConn{state: connUp, since: p.step.Now(), resumed: true}
-	p.step.Act(msg.AdmitLane{To: l.Keeper(), MaxRun: maxRun, Resume: true})
+	p.step.AddAction(msg.AdmitLane{To: l.Keeper(), MaxRun: maxRun, Resume: true})
 }
 
 // LostAfter returns the lost_after of the lane's current attempt.
@@ -138,7 +138,7 @@ func (l *Lane) LostAfter() time.Duration {
 
 // ReconnectGrace returns how long the lane may be silent before it is lost, unless it has work that lost_after protects.
 func (l *Lane) ReconnectGrace() time.Duration {
-	if l.Awaited() {
+	if l.AwaitsReconnect() {
 		return FailoverGrace
 	}
 	return reconnectGrace
@@ -169,8 +169,8 @@ func (x *Index) LostAfter(g Gang) time.Duration {
 	return cmp.Or(g.Spec().LostAfter, x.engine.Tier(g.Tier()).LostAfter, gang.DefaultLostAfter(g.Tier()))
 }
 
-// Awaited reports whether the keeper has connected only to earlier leaders.
-func (l *Lane) Awaited() bool { return l.conn.state == connAwaited }
+// AwaitsReconnect reports whether the keeper has connected only to earlier leaders.
+func (l *Lane) AwaitsReconnect() bool { return l.conn.state == connAwaited }
 
 // ConnChanged returns when the keeper last connected or disconnected.
 func (l *Lane) ConnChanged() time.Time { return l.conn.since }

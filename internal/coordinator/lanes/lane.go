@@ -84,12 +84,12 @@ type Lane struct {
 type Stage int
 
 const (
-	Dispatched Stage = iota + 1 // Nomad has the lane's jobs
-	Allocated                   // Nomad has placed the lane's allocation
-	Admitted                    // the keeper was admitted
-	Ready                       // the ranks are ready to run
-	Accepted                    // the keeper has accepted the order to run
-	Done                        // the run succeeded
+	Dispatched  Stage = iota + 1 // Nomad has the lane's jobs
+	Allocated                    // Nomad has placed the lane's allocation
+	Admitted                     // the keeper was admitted
+	Ready                        // the ranks are ready to run
+	RunAccepted                  // the keeper has accepted the order to run
+	Done                         // the run succeeded
 )
 
 // PurgeState is the progress of the purge of a lane's jobs.
@@ -164,7 +164,7 @@ func (l *Lane) GPUIndexes(uuids []string) []int {
 
 // Loaded reports whether the lane has its model on its GPUs.
 func (l *Lane) Loaded() bool {
-	return l.rec.State == gang.LaneBusy || l.rec.State == gang.LaneIdle && l.stage >= Ready && !l.Switching()
+	return l.rec.State == gang.LaneBusy || l.rec.State == gang.LaneIdle && l.stage >= Ready && !l.SwitchingModel()
 }
 
 // Settled reports whether the lane needs no check on every tick. A lane that is queued to open is settled. So is a
@@ -174,7 +174,7 @@ func (l *Lane) Settled(now time.Time) bool {
 		return l.queued && l.stage < Dispatched
 	}
 	return (l.rec.State == gang.LaneBusy || l.rec.State == gang.LaneIdle && l.rec.Gang == "") && l.Connected() && !l.Replaying(now) &&
-		!l.Yielding() && !l.Switching() && !l.WaitsForStore() && l.purgeAt.IsZero() && l.unresponsive.Since.IsZero()
+		!l.Yielding() && !l.SwitchingModel() && !l.WaitsForStore() && l.purgeAt.IsZero() && l.unresponsive.Since.IsZero()
 }
 
 // NextDeadline returns the first deadline of a settled lane, or limit if that is earlier.
@@ -206,51 +206,51 @@ func (l *Lane) Addresses(o *gang.Overrides) map[string]string {
 // The accessors below return the field of the same name in Lane or gang.Lane, or call the record's
 // method. Returned slices, maps and pointers are shared and must not be modified.
 
-func (l *Lane) Address() string               { return l.address }
-func (l *Lane) Allocation() string            { return l.rec.Allocation }
-func (l *Lane) Attempt() int                  { return l.rec.Attempt }
-func (l *Lane) BlockedSince() time.Time       { return l.blockedSince }
-func (l *Lane) BlockedWhy() string            { return l.blockedWhy }
-func (l *Lane) Charged() bool                 { return l.rec.Charged }
-func (l *Lane) Clocks() map[string][]string   { return l.throttleReasons }
-func (l *Lane) GPUs() []int                   { return l.rec.GPUs }
-func (l *Lane) Gang() gang.ID                 { return l.rec.Gang }
-func (l *Lane) ID() gang.LaneID               { return l.rec.ID }
-func (l *Lane) IdleUntil() time.Time          { return l.idleUntil }
-func (l *Lane) IgnoredStop() bool             { return l.ignoredStop }
-func (l *Lane) Inherited() bool               { return l.inherited }
-func (l *Lane) Job() string                   { return l.rec.Job }
-func (l *Lane) LaneKeyOf(model string) string { return l.rec.LaneKeyOf(model) }
-func (l *Lane) LastRun() msg.Run              { return l.lastRun }
-func (l *Lane) LeaseEnd() time.Time           { return l.leaseEnd }
-func (l *Lane) Member() int                   { return l.rec.Member }
-func (l *Lane) Mismatch() bool                { return l.mismatch }
-func (l *Lane) MissingVariable() string       { return l.missingVariable }
-func (l *Lane) Model() string                 { return l.rec.Model }
-func (l *Lane) Node() string                  { return l.rec.Node }
-func (l *Lane) NodeName() string              { return l.rec.NodeName }
-func (l *Lane) OpenedAt() time.Time           { return l.openedAt }
-func (l *Lane) Order() Order                  { return l.order }
-func (l *Lane) Paced() bool                   { return l.queued }
-func (l *Lane) ParkBytes() int64              { return l.rec.ParkBytes }
-func (l *Lane) Pins() string                  { return l.rec.Pins }
-func (l *Lane) PlacedAllocation() string      { return l.placedAllocation }
-func (l *Lane) Prefetch() PrefetchState       { return l.prefetch }
-func (l *Lane) Purge() PurgeState             { return l.purge }
-func (l *Lane) Record() gang.Lane             { return l.rec }
-func (l *Lane) Need() gang.Need               { return l.rec.Need }
-func (l *Lane) Reuse() gang.Reuse             { return l.rec.Reuse }
-func (l *Lane) Stage() Stage                  { return l.stage }
-func (l *Lane) StartedAt() time.Time          { return l.startedAt }
-func (l *Lane) State() gang.LaneState         { return l.rec.State }
-func (l *Lane) StoreWait() StoreWait          { return l.storeWait }
-func (l *Lane) Switched() bool                { return l.rec.Switched }
-func (l *Lane) Template() string              { return l.rec.Template }
-func (l *Lane) TemplateVersion() uint64       { return l.rec.TemplateVersion }
-func (l *Lane) Tenant() string                { return l.rec.Tenant }
-func (l *Lane) UUIDs() []string               { return l.rec.UUIDs }
-func (l *Lane) Unlisted() bool                { return l.unlisted }
-func (l *Lane) Unresponsive() UnresponsiveGPU { return l.unresponsive }
-func (l *Lane) Utilization() gang.Utilization { return l.rec.Utilization }
-func (l *Lane) Why() string                   { return l.rec.Why }
-func (l *Lane) YieldReason() string           { return l.yieldReason }
+func (l *Lane) Address() string                  { return l.address }
+func (l *Lane) Allocation() string               { return l.rec.Allocation }
+func (l *Lane) Attempt() int                     { return l.rec.Attempt }
+func (l *Lane) BlockedSince() time.Time          { return l.blockedSince }
+func (l *Lane) BlockedWhy() string               { return l.blockedWhy }
+func (l *Lane) Charged() bool                    { return l.rec.Charged }
+func (l *Lane) Clocks() map[string][]string      { return l.throttleReasons }
+func (l *Lane) GPUs() []int                      { return l.rec.GPUs }
+func (l *Lane) Gang() gang.ID                    { return l.rec.Gang }
+func (l *Lane) ID() gang.LaneID                  { return l.rec.ID }
+func (l *Lane) IdleUntil() time.Time             { return l.idleUntil }
+func (l *Lane) IgnoredStop() bool                { return l.ignoredStop }
+func (l *Lane) Inherited() bool                  { return l.inherited }
+func (l *Lane) Job() string                      { return l.rec.Job }
+func (l *Lane) LaneKeyOf(model string) string    { return l.rec.LaneKeyOf(model) }
+func (l *Lane) LastRun() msg.Run                 { return l.lastRun }
+func (l *Lane) LeaseEnd() time.Time              { return l.leaseEnd }
+func (l *Lane) Member() int                      { return l.rec.Member }
+func (l *Lane) Mismatch() bool                   { return l.mismatch }
+func (l *Lane) MissingVariable() string          { return l.missingVariable }
+func (l *Lane) Model() string                    { return l.rec.Model }
+func (l *Lane) Node() string                     { return l.rec.Node }
+func (l *Lane) NodeName() string                 { return l.rec.NodeName }
+func (l *Lane) OpenedAt() time.Time              { return l.openedAt }
+func (l *Lane) Order() Order                     { return l.order }
+func (l *Lane) Paced() bool                      { return l.queued }
+func (l *Lane) ParkBytes() int64                 { return l.rec.ParkBytes }
+func (l *Lane) Pins() string                     { return l.rec.Pins }
+func (l *Lane) PlacedAllocation() string         { return l.placedAllocation }
+func (l *Lane) PrefetchState() PrefetchState     { return l.prefetch }
+func (l *Lane) PurgeState() PurgeState           { return l.purge }
+func (l *Lane) Record() gang.Lane                { return l.rec }
+func (l *Lane) Need() gang.Need                  { return l.rec.Need }
+func (l *Lane) Reuse() gang.Reuse                { return l.rec.Reuse }
+func (l *Lane) Stage() Stage                     { return l.stage }
+func (l *Lane) StartedAt() time.Time             { return l.startedAt }
+func (l *Lane) State() gang.LaneState            { return l.rec.State }
+func (l *Lane) StoreWait() StoreWait             { return l.storeWait }
+func (l *Lane) Switched() bool                   { return l.rec.Switched }
+func (l *Lane) Template() string                 { return l.rec.Template }
+func (l *Lane) TemplateVersion() uint64          { return l.rec.TemplateVersion }
+func (l *Lane) Tenant() string                   { return l.rec.Tenant }
+func (l *Lane) UUIDs() []string                  { return l.rec.UUIDs }
+func (l *Lane) JobUnlisted() bool                { return l.unlisted }
+func (l *Lane) UnresponsiveGPU() UnresponsiveGPU { return l.unresponsive }
+func (l *Lane) Utilization() gang.Utilization    { return l.rec.Utilization }
+func (l *Lane) Why() string                      { return l.rec.Why }
+func (l *Lane) YieldReason() string              { return l.yieldReason }

@@ -66,7 +66,7 @@ func (p *Pool) overcommitted(node string) (excess []*Lane) {
 	for _, resets := range []bool{false, true} {
 		for _, gpu := range n.GPUs {
 			switch other := p.Holder(gpu.UUID); {
-			case other == nil || other.rec.UUIDs[0] != gpu.UUID || other.Resets() != resets || other.rec.Gang != "" || other.rec.State != gang.LaneIdle:
+			case other == nil || other.rec.UUIDs[0] != gpu.UUID || other.ResetsBetweenGangs() != resets || other.rec.Gang != "" || other.rec.State != gang.LaneIdle:
 			case !n.Free().Has(cluster.MaskOf(other.rec.GPUs)): // a gang that was placed in the same scheduling pass reuses or replaces this lane
 			case resets && other.Connected() && !n.Accommodates(left, other.rec.Need):
 				excess = append(excess, other)
@@ -119,21 +119,21 @@ func (p *Pool) Dispatch(limit int) {
 		p.step.Lanes.Wake(l.rec.ID)
 		if l.rec.State == gang.LaneOpening {
 			p.inFlight = append(p.inFlight, submittedLane{l.Lane, p.step.Now().Add(placementTimeout)})
-			p.step.Act(msg.OpenLane{Lane: l.rec.ID, Template: l.rec.Template, TemplateVersion: l.rec.TemplateVersion,
+			p.step.AddAction(msg.OpenLane{Lane: l.rec.ID, Template: l.rec.Template, TemplateVersion: l.rec.TemplateVersion,
 				Node: l.rec.Node, UUIDs: l.rec.UUIDs, Job: l.rec.Job, Overrides: l.overrides})
 		}
 	}
 }
 
-// Opened records that Nomad has registered the lane's jobs from a version of the template.
-func (p *Pool) Opened(l *Lane, version uint64) {
+// MarkOpened records that Nomad has registered the lane's jobs from a version of the template.
+func (p *Pool) MarkOpened(l *Lane, version uint64) {
 	p.editLazily(l).TemplateVersion = version // this is stored when the keeper is admitted
 	p.advanceTo(l, Dispatched)
 	l.openedAt = p.step.Now()
 }
 
-// Blocked records that Nomad cannot place an opening lane. It reports whether this is the first such report.
-func (p *Pool) Blocked(l *Lane, in msg.LaneBlocked) bool {
+// MarkBlocked records that Nomad cannot place an opening lane. It reports whether this is the first such report.
+func (p *Pool) MarkBlocked(l *Lane, in msg.LaneBlocked) bool {
 	if l.rec.State != gang.LaneOpening || !l.blockedSince.IsZero() {
 		return false
 	}
@@ -163,20 +163,20 @@ func (p *Pool) ObserveJob(l *Lane, j msg.LaneJob) {
 	p.advanceTo(l, Allocated)
 }
 
-// JobUnlisted records that Nomad does not list the job of a lane that may still run.
-func (p *Pool) JobUnlisted(l *Lane) {
+// MarkJobUnlisted records that Nomad does not list the job of a lane that may still run.
+func (p *Pool) MarkJobUnlisted(l *Lane) {
 	l.unlisted = true
 	p.Retire(l)
 }
 
-// AllocationEnded records that the lane's release need no longer wait for Nomad, usually because Nomad counts its GPUs as free.
-func (p *Pool) AllocationEnded(l *Lane) {
+// MarkAllocationEnded records that the lane's release need no longer wait for Nomad, usually because Nomad counts its GPUs as free.
+func (p *Pool) MarkAllocationEnded(l *Lane) {
 	l.terminal = true
 	p.Retire(l)
 }
 
-// Preempted records a preemption by Nomad. It reports whether this is the first such report.
-func (p *Pool) Preempted(l *Lane) (first bool) {
+// MarkPreempted records a preemption by Nomad. It reports whether this is the first such report.
+func (p *Pool) MarkPreempted(l *Lane) (first bool) {
 	first = !l.preempted
 	l.preempted = true
 	return first
@@ -203,12 +203,12 @@ func (p *Pool) Purge(l *Lane) {
 	}
 	if l.purge == PurgeNone {
 		l.purge = PurgeInFlight
-		p.step.Act(msg.PurgeLane{Lane: l.rec.ID, Job: l.rec.Job})
+		p.step.AddAction(msg.PurgeLane{Lane: l.rec.ID, Job: l.rec.Job})
 	}
 }
 
-// Purged records the result of a purge, and schedules a retry if it failed.
-func (p *Pool) Purged(l *Lane, err error) {
+// HandlePurgeResult records the result of a purge, and schedules a retry if it failed.
+func (p *Pool) HandlePurgeResult(l *Lane, err error) {
 	l.purge = PurgeDone
 	if err != nil {
 		l.purge = PurgeNone

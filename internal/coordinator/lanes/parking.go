@@ -171,8 +171,8 @@ func (p *Pool) Preload(d scheduler.Preload) {
 		return
 	}
 	l.parking.hold.awaitedModel = order.Model
-	p.step.Act(order)
-	p.step.Act(msg.PreloadMeasured{})
+	p.step.AddAction(order)
+	p.step.AddAction(msg.PreloadMeasured{})
 }
 
 func (p *Pool) preloadOrder(l *Lane, d scheduler.Preload) (order msg.PreloadModel, ok bool) {
@@ -205,7 +205,7 @@ func (p *Pool) evictVersions(lanes []*Lane) (ordered bool) {
 		if len(evict) > 0 && l.Connected() && !l.parking.evicting {
 			l.parking.evicting = true
 			l.parking.hold = preloadHold{until: p.step.Now().Add(preloadBackoff)}
-			p.step.Act(msg.PreloadModel{To: l.Keeper(), Evict: evict})
+			p.step.AddAction(msg.PreloadModel{To: l.Keeper(), Evict: evict})
 			ordered = true
 		}
 	}

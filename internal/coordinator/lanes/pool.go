@@ -40,8 +40,8 @@ type Gangs interface {
 	Occupant(gang.ID) Gang
 	// KeeperProtocol returns the minimum link protocol version of a keeper that can run a gang.
 	KeeperProtocol(gang.ID) int
-	// LaneReached is called for each stage that a lane of the run reaches.
-	LaneReached(msg.Run, Stage)
+	// RecordLaneStage is called for each stage that a lane of the run reaches.
+	RecordLaneStage(msg.Run, Stage)
 	// Charge adds usage to a gang, in the transaction that is being built for the lane's charge. That transaction
 	// grows by at most ChargeBytes.
 	Charge(id gang.ID, gpuMillis int64, u gang.Utilization)
@@ -108,7 +108,7 @@ func (p *Pool) moveTo(l *Lane, to gang.LaneState) bool {
 	}
 	next, err := l.rec.State.Next(to)
 	if err != nil {
-		p.step.Fault("change state of lane %s of gang %s: %w", l.rec.ID, l.rec.Gang, err)
+		p.step.ReportInternalError("change state of lane %s of gang %s: %w", l.rec.ID, l.rec.Gang, err)
 		return false
 	}
 	if next == gang.LaneIdle {
@@ -160,7 +160,7 @@ func (p *Pool) freeGPUs(l *Lane) {
 func (p *Pool) advanceTo(l *Lane, to Stage) {
 	for l.stage < to {
 		l.stage++
-		p.gangs.LaneReached(l.Run(), l.stage)
+		p.gangs.RecordLaneStage(l.Run(), l.stage)
 		switch l.stage {
 		case Dispatched:
 			l.openedAt = p.step.Now()

@@ -13,8 +13,8 @@ func (l *Lane) KeeperKnown() bool { return l.protocol != 0 }
 // TooOld reports whether the keeper's release is no longer supported. The lane finishes its gang, and gets no other.
 func (l *Lane) TooOld() bool { return l.KeeperKnown() && l.protocol < gang.MinLinkProtocol }
 
-// TooOldFor reports whether the keeper's link protocol is older than a gang needs.
-func (p *Pool) TooOldFor(l *Lane, id gang.ID) bool {
+// KeeperTooOldFor reports whether the keeper's link protocol is older than a gang needs.
+func (p *Pool) KeeperTooOldFor(l *Lane, id gang.ID) bool {
 	return l.KeeperKnown() && l.protocol < gang.LinkProtocol && l.protocol < p.gangs.KeeperProtocol(id)
 }
 

@@ -68,7 +68,7 @@ func (p *Pool) Occupy(l *Lane) {
 		occupy.Need = g.Spec().MemberNeed
 	}
 	if err := p.engine.Send(occupy); err != nil {
-		p.step.Fault("restore lane %s: %w", l.rec.ID, err)
+		p.step.ReportInternalError("restore lane %s: %w", l.rec.ID, err)
 		p.freeGPUs(l)
 	}
 }
@@ -86,7 +86,7 @@ func (p *Pool) Rejoin(run msg.Run, member int, m gang.Member, running bool) (l *
 	}
 	switch s := l.rec.State; {
 	case running && s == gang.LaneBusy:
-		p.advanceTo(l, Accepted)
+		p.advanceTo(l, RunAccepted)
 	case running && (s == gang.LaneClosed || s == gang.LaneLost):
 		p.advanceTo(l, Done) // the member must have succeeded, because otherwise its loss would have stopped the gang
 	}

@@ -23,7 +23,7 @@ const (
 	PrefetchDone
 )
 
-func (l *Lane) Prefetching() bool { return l.prefetch == PrefetchOrdered && l.stage < Accepted }
+func (l *Lane) Prefetching() bool { return l.prefetch == PrefetchOrdered && l.stage < RunAccepted }
 
 // BeginLoad starts the load timer. Call it when a new keeper is admitted, which is when that keeper starts its runner.
 func (p *Pool) BeginLoad(l *Lane, spec *gang.Spec) {
@@ -38,15 +38,15 @@ func (p *Pool) EndLoad(l *Lane) {
 	}
 }
 
-// ReturnedIdle resets a lane whose keeper has reconnected while it waits for its run.
-func (p *Pool) ReturnedIdle(l *Lane) {
+// HandleIdleReconnect resets a lane whose keeper has reconnected while it waits for its run.
+func (p *Pool) HandleIdleReconnect(l *Lane) {
 	l.load.began = time.Time{} // the load ended while the keeper was disconnected
 	l.prefetch = PrefetchNone  // the order or its response may have been lost
 }
 
-// Ready records that all ranks are up, and reports whether the lane now waits at the start barrier.
-func (p *Pool) Ready(l *Lane) bool {
-	if l.stage >= Accepted || l.Switching() || !p.moveTo(l, gang.LaneIdle) {
+// MarkReady records that all ranks are up, and reports whether the lane now waits at the start barrier.
+func (p *Pool) MarkReady(l *Lane) bool {
+	if l.stage >= RunAccepted || l.SwitchingModel() || !p.moveTo(l, gang.LaneIdle) {
 		return false
 	}
 	p.advanceTo(l, Ready)
@@ -56,7 +56,7 @@ func (p *Pool) Ready(l *Lane) bool {
 // BeginPrefetch makes the lane's next order a prefetch, which only downloads the checkpoint and inputs. It reports
 // false if the lane needs no prefetch.
 func (p *Pool) BeginPrefetch(l *Lane, run msg.Run) bool {
-	if l.stage >= Accepted || l.lastRun == run || l.prefetch != PrefetchNone {
+	if l.stage >= RunAccepted || l.lastRun == run || l.prefetch != PrefetchNone {
 		return false
 	}
 	l.prefetch = PrefetchOrdered
@@ -79,14 +79,14 @@ func (p *Pool) Start(l, memberZero *Lane, order msg.StartRun) {
 		order.MasterPort = memberZero.port
 		order.RshTicket = memberZero.rshTicket
 	}
-	p.step.Act(order)
+	p.step.AddAction(order)
 }
 
-// RunsPlainProgram records the time between SIGTERM and SIGKILL of a program with protocol "none".
-func (p *Pool) RunsPlainProgram(l *Lane, killGrace time.Duration) { l.killGrace = killGrace }
+// SetKillGrace records the time between SIGTERM and SIGKILL of a program with protocol "none".
+func (p *Pool) SetKillGrace(l *Lane, killGrace time.Duration) { l.killGrace = killGrace }
 
-// Accepted makes a lane busy. It returns how long its model took to load, or 0 if that is unknown.
-func (p *Pool) Accepted(l *Lane, in msg.KeeperAccepted) (load time.Duration) {
+// MarkAccepted makes a lane busy. It returns how long its model took to load, or 0 if that is unknown.
+func (p *Pool) MarkAccepted(l *Lane, in msg.KeeperAccepted) (load time.Duration) {
 	// A keeper only accepts runs for its active model, so no switch is pending.
 	l.parking.pendingSwitch = nil
 	l.parking.unconfirmed = nil
@@ -94,14 +94,14 @@ func (p *Pool) Accepted(l *Lane, in msg.KeeperAccepted) (load time.Duration) {
 	l.load = loadTimer{}
 	l.port = in.MasterPort
 	l.rshTicket = in.RshTicket
-	p.advanceTo(l, Accepted)
+	p.advanceTo(l, RunAccepted)
 	p.moveTo(l, gang.LaneIdle)
 	p.moveTo(l, gang.LaneBusy)
 	return load
 }
 
-// Succeeded records that the lane's member has finished its work.
-func (p *Pool) Succeeded(l *Lane) { p.advanceTo(l, Done) }
+// MarkSucceeded records that the lane's member has finished its work.
+func (p *Pool) MarkSucceeded(l *Lane) { p.advanceTo(l, Done) }
 
 // BeginYield records the order to end the run and stay open.
 func (p *Pool) BeginYield(l *Lane, why string) {
@@ -112,5 +112,5 @@ func (p *Pool) BeginYield(l *Lane, why string) {
 
 // RunEnded records whether the ranks ignored an order to yield, and had to be killed.
 func (p *Pool) RunEnded(l *Lane, outcome msg.Outcome) {
-	l.ignoredStop = l.Yielding() && outcome == msg.OutcomeCancelled && !l.Resets() // for a lane that resets, this outcome may only mean that an upload was aborted
+	l.ignoredStop = l.Yielding() && outcome == msg.OutcomeCancelled && !l.ResetsBetweenGangs() // for a lane that resets, this outcome may only mean that an upload was aborted
 }

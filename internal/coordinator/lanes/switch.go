@@ -30,7 +30,7 @@ type modelSwitch struct {
 	readyBy time.Time
 }
 
-func (l *Lane) Switching() bool { return l.parking.pendingSwitch != nil }
+func (l *Lane) SwitchingModel() bool { return l.parking.pendingSwitch != nil }
 
 // canSwitchFor reports whether an idle lane can serve a gang by switching models. The caller has checked that the
 // lane has the gang's template.
@@ -41,9 +41,9 @@ func (l *Lane) canSwitchFor(g Gang) bool {
 		imageDigest(l.rec.Model, l.rec.Pins) == imageDigest(g.Spec().Model, g.Spec().Pins.Key())
 }
 
-// Ranking converts a member's entry of Start.Rankings from lane keys to models. The result lists the models worth
+// ModelRanking converts a member's entry of Start.Rankings from lane keys to models. The result lists the models worth
 // keeping parked, most valuable first.
-func (l *Lane) Ranking(d scheduler.Start, member int) (models []string) {
+func (l *Lane) ModelRanking(d scheduler.Start, member int) (models []string) {
 	if member >= len(d.Rankings) {
 		return nil
 	}
@@ -63,7 +63,7 @@ func (l *Lane) modelOfKey(key string) (string, bool) {
 
 // OrderSwitch sends or repeats a switch order. A nil ranking keeps the ranking of an unfinished switch.
 func (p *Pool) OrderSwitch(l *Lane, run msg.StartRun, ranking []string, timeout time.Duration) {
-	if !l.Switching() {
+	if !l.SwitchingModel() {
 		l.parking.pendingSwitch = new(modelSwitch)
 	}
 	s := l.parking.pendingSwitch
@@ -78,11 +78,11 @@ func (p *Pool) OrderSwitch(l *Lane, run msg.StartRun, ranking []string, timeout 
 	if !l.rec.Switched {
 		p.edit(l).Switched = true
 	}
-	p.step.Act(msg.SwitchModel{Run: run, Ranking: s.ranking})
+	p.step.AddAction(msg.SwitchModel{Run: run, Ranking: s.ranking})
 }
 
-// Switched records that a model switch has finished, and reports its duration to the metrics.
-func (p *Pool) Switched(l *Lane, in msg.KeeperModelReady) {
+// MarkSwitched records that a model switch has finished, and reports its duration to the metrics.
+func (p *Pool) MarkSwitched(l *Lane, in msg.KeeperModelReady) {
 	s := l.parking.pendingSwitch
 	l.parking.pendingSwitch = nil
 	m := msg.SwitchMeasured{Source: msg.SourceDisk, Took: p.step.Now().Sub(s.began)}
@@ -98,7 +98,7 @@ func (p *Pool) Switched(l *Lane, in msg.KeeperModelReady) {
 	case s.fromParked:
 		m.Source = msg.SourceParked
 	}
-	p.step.Act(m)
+	p.step.AddAction(m)
 }
 
 // measureFailedSwitch reports a failed switch to the metrics, at most once.
@@ -112,7 +112,7 @@ func (p *Pool) measureFailedSwitch(l *Lane) {
 		m.Source = msg.SourceParked
 	}
 	s.began = time.Time{}
-	p.step.Act(m)
+	p.step.AddAction(m)
 }
 
 // AdoptModel changes the lane's record to the model that its keeper has. It reports false if the version of that
@@ -125,38 +125,38 @@ func (p *Pool) AdoptModel(l *Lane, model string, timeout time.Duration) bool {
 		r.Pins = pins.Key()
 		r.Switched = true
 		l.load = loadTimer{}
-		p.AwaitModel(l, timeout)
+		p.MarkAwaitingModel(l, timeout)
 		p.reportWarm(l, r.LaneKey())
 	}
 	return known
 }
 
-// AwaitModel makes a lane without a gang wait until its keeper reports the model as ready.
-func (p *Pool) AwaitModel(l *Lane, timeout time.Duration) {
+// MarkAwaitingModel makes a lane without a gang wait until its keeper reports the model as ready.
+func (p *Pool) MarkAwaitingModel(l *Lane, timeout time.Duration) {
 	l.parking.pendingSwitch = &modelSwitch{readyBy: p.step.Now().Add(timeout)}
 }
 
-// OrderLost records that a reconnected keeper has no order to run.
-func (p *Pool) OrderLost(l *Lane) { l.order = OrderNone }
+// MarkOrderLost records that a reconnected keeper has no order to run.
+func (p *Pool) MarkOrderLost(l *Lane) { l.order = OrderNone }
 
-// ModelActive records the keeper's active model. It reports false if a switch order in flight will change the model again.
-func (p *Pool) ModelActive(l *Lane, model string) bool {
+// RecordActiveModel records the keeper's active model. It reports false if a switch order in flight will change the model again.
+func (p *Pool) RecordActiveModel(l *Lane, model string) bool {
 	l.parking.active = model
 	return len(l.parking.unconfirmed) == 0
 }
 
-// SwitchFailed applies a keeper's report of a failed switch. It returns false if the report is stale, because a later
+// HandleSwitchFailure applies a keeper's report of a failed switch. It returns false if the report is stale, because a later
 // order will get its own response.
-func (p *Pool) SwitchFailed(l *Lane, in msg.KeeperSwitchFailed) bool {
+func (p *Pool) HandleSwitchFailure(l *Lane, in msg.KeeperSwitchFailed) bool {
 	if in.Closing {
 		p.Retire(l)
 	}
-	if !l.Switching() || l.parking.pendingSwitch.run != in.Run {
+	if !l.SwitchingModel() || l.parking.pendingSwitch.run != in.Run {
 		return false
 	}
 	l.parking.unconfirmed = nil
 	if digest := ModelDigest(l.rec.Model, l.rec.Pins); digest != "" && in.Class == weights.ErrorClass {
-		p.caches.Tree().Suspect(p.step.Now(), l.rec.Node, digest)
+		p.caches.Tree().RequestReverify(p.step.Now(), l.rec.Node, digest)
 	}
 	p.measureFailedSwitch(l)
 	return true
@@ -177,7 +177,7 @@ func (l *Lane) FallbackModel() (string, bool) {
 
 // SwitchOverdue reports whether a switch has exceeded its timeout.
 func (l *Lane) SwitchOverdue(now time.Time) bool {
-	return l.Switching() && l.Connected() && !l.parking.pendingSwitch.readyBy.IsZero() && now.After(l.parking.pendingSwitch.readyBy)
+	return l.SwitchingModel() && l.Connected() && !l.parking.pendingSwitch.readyBy.IsZero() && now.After(l.parking.pendingSwitch.readyBy)
 }
 
 // isVersion reports whether a Spec.Model names the version with this digest.

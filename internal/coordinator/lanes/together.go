@@ -19,8 +19,8 @@ type togetherState struct {
 	broken bool
 }
 
-// Together returns the lane's place among the lanes that share its model. It is zero unless the template has load_together.
-func (l *Lane) Together() gang.LoadedTogether { return l.rec.Together }
+// LoadGroup returns the lane's place among the lanes that share its model. It is zero unless the template has load_together.
+func (l *Lane) LoadGroup() gang.LoadedTogether { return l.rec.Together }
 
 // LoadTogether records that new lanes, in the order of their members, will share one model.
 func (p *Pool) LoadTogether(members []*Lane) {
@@ -43,9 +43,9 @@ func fitTogether(spec *gang.Spec, members []*Lane) bool {
 	return true
 }
 
-// SetRendezvous sets the runners' rendezvous address in a new lane's order. It reports false if member 0's keeper has
+// TryFillRendezvous sets the runners' rendezvous address in a new lane's order. It reports false if member 0's keeper has
 // not reported that address yet.
-func (p *Pool) SetRendezvous(l *Lane, openedFor *msg.StartRun) bool {
+func (p *Pool) TryFillRendezvous(l *Lane, openedFor *msg.StartRun) bool {
 	memberZero := l // a gang of one member may have been submitted before its template had load_together
 	switch {
 	case l.rec.Together.Members > 0:

@@ -16,7 +16,7 @@ func (l *Loop) Subscribe(ctx context.Context, tenants []string) error {
 }
 
 // AwaitEndings waits until gangs or arrays have durably ended, and returns up to limit of them. It returns the same
-// ones until Announced is called, even in a later term. Only one caller may wait at a time.
+// ones until MarkAnnounced is called, even in a later term. Only one caller may wait at a time.
 func (l *Loop) AwaitEndings(ctx context.Context, limit int) ([]ganginfo.Ending, error) {
 	t := l.leading()
 	if t == nil {
@@ -37,8 +37,8 @@ func (l *Loop) AwaitEndings(ctx context.Context, limit int) ([]ganginfo.Ending, 
 	}
 }
 
-// Announced reports that the webhook events of these gangs and arrays are durable.
-func (l *Loop) Announced(ctx context.Context, ids []gang.ID) error {
+// MarkAnnounced reports that the webhook events of these gangs and arrays are durable.
+func (l *Loop) MarkAnnounced(ctx context.Context, ids []gang.ID) error {
 	return l.submitInput(ctx, msg.EndingsAnnounced{IDs: ids})
 }
 

@@ -381,7 +381,7 @@ func (l *Loop) newStepper(t *term, leadership Term, effects chan<- msg.Effects) 
 	cfg.Fence = leadership.Fence()
 	cfg.SealKey = leadership.SealKey()
 	if l.cfg.Recorder != nil {
-		cfg.Applied = l.cfg.Recorder.Take
+		cfg.Applied = l.cfg.Recorder.Record
 	}
 	s := &stepper{cfg: &l.cfg, term: t, leadership: leadership, effects: effects, core: coordinator.NewCore(cfg), started: time.Now()}
 	if l.cfg.Recorder != nil {

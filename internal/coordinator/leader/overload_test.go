@@ -118,7 +118,7 @@ func TestLoop_OverloadRejectsUsersButNotNodes(t *testing.T) {
 		synctest.Wait()
 		refused(gang.ErrOverloaded)
 		owns := make(chan error, 1)
-		go func() { owns <- h.loop.Owns(ctx, "node-0", "lane", nil) }()
+		go func() { owns <- h.loop.CheckOwnership(ctx, "node-0", "lane", nil) }()
 		synctest.Wait()
 		for range 2 {
 			q := <-stalled.queries

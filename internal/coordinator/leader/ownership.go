@@ -22,8 +22,8 @@ var errDisplaced = errors.New("the nodes run lanes that have no record here")
 
 var errAwaitingNomad = errors.New("there are no records under consul.prefix, so this agent leads only after Nomad has listed its lanes: check nomad.address and nomad.token")
 
-// Waiting returns why this agent declines to lead, or nil.
-func (l *Loop) Waiting() error {
+// WhyNotLeading returns why this agent declines to lead, or nil.
+func (l *Loop) WhyNotLeading() error {
 	if why := l.declineReason.Load(); why != nil {
 		return *why
 	}

@@ -65,13 +65,13 @@ func TestLoop_WaitsWithoutRecords(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withForeignLane(t, true, func(t *testing.T, h *foreignLaneHarness) {
-				if why := h.loop.Waiting(); why == nil || !strings.Contains(why.Error(), "consul snapshot restore") || h.announced.Load() {
+				if why := h.loop.WhyNotLeading(); why == nil || !strings.Contains(why.Error(), "consul snapshot restore") || h.announced.Load() {
 					t.Errorf("Waiting() = %v; leadership announced to the nodes: %v", why, h.announced.Load())
 				}
 				remedy(h)
 				time.Sleep(time.Minute)
-				if !h.loop.Leading() || h.loop.Waiting() != nil || !h.loop.ForeignLane(t.Context(), foreignJob.Lane) {
-					t.Errorf("leading: %v; waiting: %v", h.loop.Leading(), h.loop.Waiting())
+				if !h.loop.Leading() || h.loop.WhyNotLeading() != nil || !h.loop.ForeignLane(t.Context(), foreignJob.Lane) {
+					t.Errorf("leading: %v; waiting: %v", h.loop.Leading(), h.loop.WhyNotLeading())
 				}
 				h.withLock(func() {
 					if len(h.calls) > 0 {
@@ -90,8 +90,8 @@ func TestLoop_StepsDownForForeignLanes(t *testing.T) {
 		}
 		h.laneRuns.Store(true)
 		time.Sleep(time.Minute)
-		if h.loop.Leading() || h.loop.Waiting() == nil {
-			t.Errorf("leading: %v; waiting: %v", h.loop.Leading(), h.loop.Waiting())
+		if h.loop.Leading() || h.loop.WhyNotLeading() == nil {
+			t.Errorf("leading: %v; waiting: %v", h.loop.Leading(), h.loop.WhyNotLeading())
 		}
 	})
 }

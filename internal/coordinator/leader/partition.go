@@ -10,8 +10,8 @@ import (
 // silenceQueryTimeout limits how long a stalled leader delays its step-down.
 const silenceQueryTimeout = 500 * time.Millisecond
 
-// HeartbeatsStopped ends the term because no node sends heartbeats, unless all nodes were leaving their pools.
-func (l *Loop) HeartbeatsStopped() {
+// HandleHeartbeatsStopped ends the term because no node sends heartbeats, unless all nodes were leaving their pools.
+func (l *Loop) HandleHeartbeatsStopped() {
 	ctx, cancel := context.WithTimeout(context.Background(), silenceQueryTimeout)
 	defer cancel()
 	if expected, err := readCore(ctx, l, coordinator.View.SilenceExpected); err != nil || !expected {

@@ -20,7 +20,7 @@ func TestHeartbeatsStopped_EndsTermUnlessPoolsAreEmpty(t *testing.T) {
 				h.loop.Observe(msg.NodesListed{})
 			}
 			time.Sleep(time.Second)
-			h.loop.HeartbeatsStopped()
+			h.loop.HandleHeartbeatsStopped()
 			time.Sleep(time.Minute)
 			if got := h.campaignCount() - before; got != want {
 				t.Errorf("empty %t: %d elections, want %d", empty, got, want)

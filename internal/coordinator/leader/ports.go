@@ -107,5 +107,5 @@ type Recorder interface {
 	Begin(scheduler.Config, scheduler.Snapshot)
 	// WantsBeginning reports whether the recorder needs a call to Begin, for example because its file is full.
 	WantsBeginning() bool
-	Take(ev scheduler.Event, at time.Time, decisions []scheduler.Decision, refused error)
+	Record(ev scheduler.Event, at time.Time, decisions []scheduler.Decision, refused error)
 }

@@ -77,26 +77,26 @@ func (m *Monitor) isSuspect(l *lanes.Lane) bool {
 // SuspectMember returns a suspect lane that the gang still needs, or nil.
 func (m *Monitor) SuspectMember(g *gangs.Gang) *lanes.Lane {
 	for _, l := range g.Lanes() {
-		if g.Unfinished(l) && m.isSuspect(l) {
+		if g.HasUnfinishedMemberOn(l) && m.isSuspect(l) {
 			return l
 		}
 	}
 	return nil
 }
 
-// Observed reports whether the leader has current reports from any unfinished member. If it has none, the gang may be
+// HasCurrentReports reports whether the leader has current reports from any unfinished member. If it has none, the gang may be
 // progressing or done, so no deadline can be applied to it.
-func (m *Monitor) Observed(g *gangs.Gang) bool {
+func (m *Monitor) HasCurrentReports(g *gangs.Gang) bool {
 	return slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool {
-		return g.Unfinished(l) && !l.Replaying(m.step.Now()) && m.silentSince(l).IsZero()
+		return g.HasUnfinishedMemberOn(l) && !l.Replaying(m.step.Now()) && m.silentSince(l).IsZero()
 	})
 }
 
 // lostAt returns when a lane that has been silent since the given time counts as lost, or the zero time if it never does.
 func (m *Monitor) lostAt(l *lanes.Lane, since time.Time) time.Time {
-	g := m.gangs.Active(l.Run())
+	g := m.gangs.ActiveOfRun(l.Run())
 	switch {
-	case m.nodes.Leaving(l.UUIDs()):
+	case m.nodes.HasTerminationNotice(l.UUIDs()):
 		return since.Add(l.ReconnectGrace())
 	case l.State() == gang.LaneIdle && l.Gang() == "":
 		return time.Time{} // an idle lane stays open until lane_idle
@@ -123,7 +123,7 @@ func (m *Monitor) DescribeSilence(l *lanes.Lane) string {
 
 // SuspectDetail describes a suspect member of a running gang, or returns "".
 func (m *Monitor) SuspectDetail(g *gangs.Gang) string {
-	if m.gangs.Active(g.Run()) == nil {
+	if m.gangs.ActiveOfRun(g.Run()) == nil {
 		return ""
 	}
 	l := m.SuspectMember(g)

@@ -109,15 +109,15 @@ type (
 	}
 	KeeperGone  struct{ Keeper }
 	KeeperReady struct{ Keeper }
-	// KeeperAccepted reports that the run has started. Mute is true if the program has protocol "none", and so
+	// KeeperAccepted reports that the run has started. OrdinaryProgram is true if the program has protocol "none", and so
 	// reports no steps.
 	KeeperAccepted struct {
 		Keeper
-		Run        Run
-		MasterPort int
-		RshTicket  string // an opaque secret, for the other members
-		Mute       bool
-		KillGrace  time.Duration
+		Run             Run
+		MasterPort      int
+		RshTicket       string // an opaque secret, for the other members
+		OrdinaryProgram bool
+		KillGrace       time.Duration
 	}
 	KeeperStage struct {
 		Keeper
@@ -329,8 +329,8 @@ type KeeperPrefetched struct {
 	Run Run
 	// Err is empty if the checkpoint is on the node.
 	Err string
-	// Unusable means that this attempt cannot use the checkpoint. Damaged means that this node found it missing or corrupt.
-	Unusable, Damaged bool
+	// CheckpointUnusable means that this attempt cannot use the checkpoint. CheckpointDamaged means that this node found it missing or corrupt.
+	CheckpointUnusable, CheckpointDamaged bool
 	// BadInput means that the output of a dependency is missing or corrupt.
 	BadInput bool
 }

@@ -1,8 +1,8 @@
 package nodes
 
-// Current returns the ID of the live node that has one of the GPUs, or "". If there are several, it returns the one
+// LiveNodeWithGPUs returns the ID of the live node that has one of the GPUs, or "". If there are several, it returns the one
 // that Nomad updated last.
-func (r *Registry) Current(uuids []string) (id string) {
+func (r *Registry) LiveNodeWithGPUs(uuids []string) (id string) {
 	var newest uint64
 	for _, u := range uuids {
 		for _, n := range r.byGPU[u] {

@@ -85,9 +85,9 @@ func (r *Registry) ensureHost(uuids []string) *host {
 // noticeSlack is how much network latency may shift the termination time of a repeated spot notice.
 const noticeSlack = time.Second
 
-// DriverUp applies a report from a host's driver plugin. A repeated spot notice keeps its original termination time,
+// HandleDriverUp applies a report from a host's driver plugin. A repeated spot notice keeps its original termination time,
 // unless the reason has changed or the time differs by more than noticeSlack.
-func (r *Registry) DriverUp(in Driver) {
+func (r *Registry) HandleDriverUp(in Driver) {
 	h := r.ensureHost(in.UUIDs)
 	h.driverConnected = true
 	h.spot = in.Spot
@@ -228,8 +228,8 @@ func (r *Registry) ClockError() time.Duration {
 	return ahead[len(ahead)/2]
 }
 
-// DriverDown records that the driver plugin of the host with these GPUs disconnected.
-func (r *Registry) DriverDown(uuids []string) {
+// HandleDriverDown records that the driver plugin of the host with these GPUs disconnected.
+func (r *Registry) HandleDriverDown(uuids []string) {
 	r.ensureHost(uuids).driverConnected = false
 	r.Refresh(uuids)
 }
@@ -266,8 +266,8 @@ func (r *Registry) Silent(uuids []string) bool {
 	return slices.ContainsFunc(uuids, func(u string) bool { h := r.hosts[u]; return h != nil && h.silent })
 }
 
-// Leaving reports whether the host with these GPUs has a spot termination notice.
-func (r *Registry) Leaving(uuids []string) bool {
+// HasTerminationNotice reports whether the host with these GPUs has a spot termination notice.
+func (r *Registry) HasTerminationNotice(uuids []string) bool {
 	for _, u := range uuids {
 		if h := r.hosts[u]; h != nil {
 			return !h.goneAt.IsZero()
@@ -276,7 +276,7 @@ func (r *Registry) Leaving(uuids []string) bool {
 	return false
 }
 
-// ShutdownBy returns when the host with these GPUs stops its lanes to shut down, or the zero time. Unlike Leaving, it
+// ShutdownBy returns when the host with these GPUs stops its lanes to shut down, or the zero time. Unlike HasTerminationNotice, it
 // does not imply that a silent host's processes are gone.
 func (r *Registry) ShutdownBy(uuids []string) time.Time {
 	if len(uuids) == 0 || r.hosts[uuids[0]] == nil {

@@ -17,8 +17,8 @@ func imageFeatures(runtime gang.ImageRuntime) []feasibility.Feature {
 	return features
 }
 
-// Lacks returns the feature that a node lacks to use a pinned version, or "".
-func (c *Constrained) Lacks(node string, pin gang.Pin) string {
+// MissingFeature returns the feature that a node lacks to use a pinned version, or "".
+func (c *Constrained) MissingFeature(node string, pin gang.Pin) string {
 	if c.nodes[node] == nil {
 		return ""
 	}

@@ -63,8 +63,8 @@ func (n *Named) Definition(names []string) scheduler.DefineSet {
 	return set
 }
 
-// NodeChanged redefines the sets that a node has joined or left.
-func (n *Named) NodeChanged(node cluster.Spec) {
+// HandleNodeChange redefines the sets that a node has joined or left.
+func (n *Named) HandleNodeChange(node cluster.Spec) {
 	for _, name := range step.SortedKeys(n.sets) {
 		if s := n.sets[name]; slices.Contains(s.names, node.Name) != slices.Contains(s.ids, node.ID) {
 			definition := n.Definition(s.names)

@@ -23,7 +23,7 @@ const (
 	// maxCheckGap is the longest time between two checks that still counts as silence. A longer gap is not counted,
 	// because the leader itself may have been stalled.
 	maxCheckGap = 5 * time.Second
-	// CheckInterval is how often to call Silence or Inactivity, so that no gap exceeds maxCheckGap.
+	// CheckInterval is how often to call CheckSilence or CheckInactivity, so that no gap exceeds maxCheckGap.
 	CheckInterval = maxCheckGap / 2
 )
 

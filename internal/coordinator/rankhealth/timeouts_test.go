@@ -25,7 +25,7 @@ func TestSilence_AppliesTheConfiguredTimeouts(t *testing.T) {
 		w := New(1, t0)
 		w.Timeouts = c.timeouts
 		for i := range c.steps {
-			w.Step(t0, 0, 10, Step{I: i + 1})
+			w.RecordSteps(t0, 0, 10, Step{I: i + 1})
 		}
 		if after, f := waitForFinding(w, t0, Free); after != c.want+time.Second || !strings.Contains(f.Why, c.setting) {
 			t.Errorf("case %+v: the hang was found after %s with reason %q, want the case's timeout and setting", c, after, f.Why)

@@ -113,17 +113,17 @@ func New(maxRanks int, now time.Time) *Watch {
 	return &Watch{maxRanks: maxRanks, ranks: make(map[int]*rank), lastProgressAt: now, checkedAt: now}
 }
 
-// Stage records the start of a stage of the run.
-func (w *Watch) Stage(now time.Time, stage string) {
+// RecordStage records the start of a stage of the run.
+func (w *Watch) RecordStage(now time.Time, stage string) {
 	if stage != w.stage {
 		w.stage = stage
 		w.lastProgressAt = now
 	}
 }
 
-// Step records the steps that a rank has completed since its last report, oldest first. It returns the result of
+// RecordSteps records the steps that a rank has completed since its last report, oldest first. It returns the result of
 // comparing them with the other ranks' steps.
-func (w *Watch) Step(now time.Time, rankNumber, totalSteps int, steps ...Step) Finding {
+func (w *Watch) RecordSteps(now time.Time, rankNumber, totalSteps int, steps ...Step) Finding {
 	r := w.ranks[rankNumber]
 	if r == nil {
 		r = &rank{}
@@ -157,8 +157,8 @@ func (w *Watch) Step(now time.Time, rankNumber, totalSteps int, steps ...Step) F
 // SaveProgressed records that checkpoint data is being transferred, which the ranks may be waiting for.
 func (w *Watch) SaveProgressed(now time.Time) { w.saveProgressAt = now }
 
-// Active records a sign of life from a program that reports no steps.
-func (w *Watch) Active(now time.Time) { w.lastProgressAt = now }
+// RecordActivity records a sign of life from a program that reports no steps.
+func (w *Watch) RecordActivity(now time.Time) { w.lastProgressAt = now }
 
 // silentFor returns the time since the last sign of life. It must be called regularly, because it does not count a
 // gap of more than maxCheckGap between two calls.
@@ -176,8 +176,8 @@ func (w *Watch) silentFor(now time.Time, busy Busy) time.Duration {
 	return min(now.Sub(w.lastProgressAt), now.Sub(w.saveProgressAt))
 }
 
-// Inactivity is like Silence, for a program that reports no steps. ran is the program's run time so far.
-func (w *Watch) Inactivity(now time.Time, ran time.Duration, busy Busy) Finding {
+// CheckInactivity is like CheckSilence, for a program that reports no steps. ran is the program's run time so far.
+func (w *Watch) CheckInactivity(now time.Time, ran time.Duration, busy Busy) Finding {
 	quiet := w.silentFor(now, busy)
 	if ran <= w.Timeouts.Start || quiet <= w.Timeouts.Step+gang.ActivityInterval {
 		return Finding{}
@@ -185,8 +185,8 @@ func (w *Watch) Inactivity(now time.Time, ran time.Duration, busy Busy) Finding 
 	return Finding{Kind: Hang, Why: fmt.Sprintf("no output or checkpoint write from any rank for %s (step_timeout)", w.Timeouts.Step)}
 }
 
-// Silence returns a Hang finding if no rank has made progress for too long.
-func (w *Watch) Silence(now time.Time, busy Busy) Finding {
+// CheckSilence returns a Hang finding if no rank has made progress for too long.
+func (w *Watch) CheckSilence(now time.Time, busy Busy) Finding {
 	quiet := w.silentFor(now, busy)
 	if quiet <= w.shortestTimeout() {
 		return Finding{} // skip computing the exact timeout, which is expensive and cannot be shorter
@@ -211,7 +211,7 @@ func (w *Watch) shortestTimeout() time.Duration {
 	return min(cmp.Or(w.Timeouts.Start, defaultStartTimeout), cmp.Or(w.Timeouts.Step, minDefaultStepTimeout), cmp.Or(w.Timeouts.Finish, defaultFinishTimeout))
 }
 
-// EarliestHang returns a time before which Silence and Inactivity find nothing. It is zero for a program
+// EarliestHang returns a time before which CheckSilence and CheckInactivity find nothing. It is zero for a program
 // that has reported nothing and has no step timeout.
 func (w *Watch) EarliestHang() time.Time {
 	if w.fastestStep == 0 && w.stage == "" && w.Timeouts.Step == 0 {
@@ -223,8 +223,8 @@ func (w *Watch) EarliestHang() time.Time {
 // NotFiniteSince returns the first step after which a rank reported NaN or infinity, or 0.
 func (w *Watch) NotFiniteSince() int { return w.firstNotFinite }
 
-// Bounded reports whether Silence would find a hang if the ranks reported nothing more.
-func (w *Watch) Bounded() bool {
+// CanDetectHang reports whether CheckSilence would find a hang if the ranks reported nothing more.
+func (w *Watch) CanDetectHang() bool {
 	limit, _ := w.timeout()
 	return limit > 0
 }

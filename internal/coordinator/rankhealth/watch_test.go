@@ -18,13 +18,13 @@ var t0 = time.Unix(1_800_000_000, 0)
 func runSteps(ranks int, stepTime time.Duration, mutate func(rank int, s *Step)) (Finding, int) {
 	w := New(ranks, t0)
 	now := t0
-	w.Stage(now, stageDenoise)
+	w.RecordStage(now, stageDenoise)
 	for i := 1; i <= 40; i++ {
 		now = now.Add(stepTime)
 		for r := range ranks {
 			s := Step{I: i, Millis: float64(stepTime.Milliseconds()), CRC: uint32(i)}
 			mutate(r, &s)
-			if f := w.Step(now, r, 40, s); f.Kind != Nothing {
+			if f := w.RecordSteps(now, r, 40, s); f.Kind != Nothing {
 				return f, i
 			}
 		}
@@ -84,7 +84,7 @@ func TestWatch_BatchedReports(t *testing.T) {
 			steps = append(steps, Step{I: i, NotFinite: i > 6 || i == 6 && rank == 1})
 		}
 		now = now.Add(time.Second)
-		return w.Step(now, rank, 40, steps...)
+		return w.RecordSteps(now, rank, 40, steps...)
 	}
 	for _, early := range [][3]int{{0, 1, 9}, {2, 1, 8}, {1, 1, 4}} {
 		if f := report(early[0], early[1], early[2]); f.Kind != Nothing {
@@ -100,9 +100,9 @@ func TestWatch_BatchedReports(t *testing.T) {
 func TestWatch_LostReport(t *testing.T) {
 	w := New(2, t0)
 	for i := 1; i <= 40; i++ {
-		f := w.Step(t0, 0, 40, Step{I: i})
+		f := w.RecordSteps(t0, 0, 40, Step{I: i})
 		if i != 5 && f.Kind == Nothing {
-			f = w.Step(t0, 1, 40, Step{I: i, NotFinite: i > 5})
+			f = w.RecordSteps(t0, 1, 40, Step{I: i, NotFinite: i > 5})
 		}
 		if f.Kind != Nothing {
 			if f.Step != 6 || i != 6 {
@@ -120,9 +120,9 @@ func TestWatch_FewerRanksThanGPUs(t *testing.T) {
 	now := t0
 	for i := 1; i <= 40; i++ {
 		now = now.Add(time.Second)
-		f := w.Step(now, 0, 40, Step{I: i})
+		f := w.RecordSteps(now, 0, 40, Step{I: i})
 		if f.Kind == Nothing {
-			f = w.Step(now, 1, 40, Step{I: i, NotFinite: i > 1})
+			f = w.RecordSteps(now, 1, 40, Step{I: i, NotFinite: i > 1})
 		}
 		if f.Kind != Nothing {
 			if f.Step != 2 || !slices.Equal(f.Ranks, []int{1}) || i != 6 {
@@ -137,7 +137,7 @@ func TestWatch_FewerRanksThanGPUs(t *testing.T) {
 // waitForFinding advances time without any reports until there is a finding, and returns how long that took.
 func waitForFinding(w *Watch, now time.Time, busy Busy) (time.Duration, Finding) {
 	for d := time.Duration(0); d < time.Hour; d += time.Second {
-		if f := w.Silence(now.Add(d), busy); f.Kind != Nothing {
+		if f := w.CheckSilence(now.Add(d), busy); f.Kind != Nothing {
 			return d, f
 		}
 	}
@@ -170,12 +170,12 @@ func TestSilence_DefaultTimeouts(t *testing.T) {
 			now := t0
 			for i := 1; i <= c.steps; i++ {
 				for end := now.Add(c.pace); now.Before(end); now = now.Add(min(time.Second, end.Sub(now))) {
-					w.Silence(now, Free)
+					w.CheckSilence(now, Free)
 				}
-				w.Step(now, 0, 10, Step{I: i})
+				w.RecordSteps(now, 0, 10, Step{I: i})
 			}
-			w.Stage(now, c.stage)
-			w.Silence(now, Free)
+			w.RecordStage(now, c.stage)
+			w.CheckSilence(now, Free)
 			after, f := waitForFinding(w, now, c.busy)
 			if after.Truncate(2*time.Second) != c.after || (f.Kind == Hang) != (c.after > 0) || f.Kind == Hang && f.Step != c.steps {
 				t.Errorf("unexpected finding after %s: %+v", after, f)
@@ -191,10 +191,10 @@ func TestWatch_HangBlamesLaggingRank(t *testing.T) {
 		now = now.Add(time.Second)
 		for r := range 4 {
 			if r != 2 || i < 6 {
-				w.Step(now, r, 40, Step{I: i})
+				w.RecordSteps(now, r, 40, Step{I: i})
 			}
 		}
-		w.Silence(now, Free)
+		w.CheckSilence(now, Free)
 	}
 	_, f := waitForFinding(w, now, Free)
 	if want := "10m1s"; f.Kind != Hang || f.Step != 6 || !strings.Contains(f.Why, want) || !slices.Equal(f.Ranks, []int{2}) {
@@ -208,11 +208,11 @@ func TestWatch_IgnoresGapsBetweenChecks(t *testing.T) {
 	now := t0
 	for i := 1; i <= 6; i++ {
 		now = now.Add(time.Second)
-		w.Step(now, 0, 40, Step{I: i})
-		w.Silence(now, Free)
+		w.RecordSteps(now, 0, 40, Step{I: i})
+		w.CheckSilence(now, Free)
 	}
 	now = now.Add(time.Hour)
-	if f := w.Silence(now, Free); f.Kind != Nothing {
+	if f := w.CheckSilence(now, Free); f.Kind != Nothing {
 		t.Errorf("got %+v after a gap between checks, want no finding", f)
 	}
 	if after, _ := waitForFinding(w, now, Free); after < minDefaultStepTimeout-maxCheckGap || after > minDefaultStepTimeout+maxCheckGap {
@@ -237,11 +237,11 @@ func TestWatch_ToleratesJitter(t *testing.T) {
 			}
 			now = now.Add(time.Duration(slices.Max(own[:])) * time.Millisecond)
 			for r := range ranks {
-				if f := w.Step(now, r, steps, Step{I: i, Millis: own[r], CRC: 7}); f.Kind != Nothing {
+				if f := w.RecordSteps(now, r, steps, Step{I: i, Millis: own[r], CRC: 7}); f.Kind != Nothing {
 					t.Fatalf("seed %d, step %d: got %+v, want no finding", seed, i, f)
 				}
 			}
-			if f := w.Silence(now, Free); f.Kind != Nothing {
+			if f := w.CheckSilence(now, Free); f.Kind != Nothing {
 				t.Fatalf("seed %d, step %d: got %+v, want no finding", seed, i, f)
 			}
 		}
@@ -253,10 +253,10 @@ func TestWatch_BoundsBogusReports(t *testing.T) {
 	w := New(2, t0)
 	const totalSteps = 1 << 40
 	for i := 1; i <= 100_000; i++ {
-		w.Step(t0, 0, totalSteps, Step{I: i})
+		w.RecordSteps(t0, 0, totalSteps, Step{I: i})
 	}
-	w.Step(t0, 0, totalSteps, Step{I: totalSteps})
-	w.Step(t0, 1, totalSteps, Step{I: 3})
+	w.RecordSteps(t0, 0, totalSteps, Step{I: totalSteps})
+	w.RecordSteps(t0, 1, totalSteps, Step{I: 3})
 	if len(w.openSteps) > maxOpenSteps+1 {
 		t.Errorf("%d steps are kept open, want at most maxOpenSteps+1", len(w.openSteps))
 	}

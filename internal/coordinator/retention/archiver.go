@@ -122,7 +122,7 @@ func (a *Archiver) ArchiveNow(id gang.ID) error {
 		return fmt.Errorf("%w: it is %s; cancel it, and wait until it has ended", gang.ErrInUse, g.State())
 	case a.gangs.InLivePipeline(g):
 		return fmt.Errorf("%w: its array, or a gang that depends on it, has not ended", gang.ErrInUse)
-	case a.step.Deciding() && !a.gangs.Needed(g) && !a.Archiving(g):
+	case a.step.Deciding() && !a.gangs.MustStayInConsul(g) && !a.Archiving(g):
 		a.markArchiving(g)
 		delete(a.retryAt, id)
 		a.archive(g)
@@ -134,7 +134,7 @@ func (a *Archiver) ArchiveNow(id gang.ID) error {
 func (a *Archiver) markArchiving(g *gangs.Gang) {
 	switch i := slices.Index(a.ended, g); {
 	case i < 0:
-		a.gangs.Unkeep(g)
+		a.gangs.UncountAsKept(g)
 	case i < a.numArchiving:
 		return
 	default:
@@ -150,11 +150,11 @@ func (a *Archiver) archive(g *gangs.Gang) {
 		a.retryAt[g.ID()] = a.step.Now().Add(archiveBackoff)
 		return
 	}
-	a.step.Act(msg.ArchiveGang{Gang: *a.status(g.ID())})
+	a.step.AddAction(msg.ArchiveGang{Gang: *a.status(g.ID())})
 }
 
-// GangArchived deletes an archived gang from Consul, or schedules a retry.
-func (a *Archiver) GangArchived(in msg.GangArchived) {
+// HandleArchiveResult deletes an archived gang from Consul, or schedules a retry.
+func (a *Archiver) HandleArchiveResult(in msg.GangArchived) {
 	g := a.gangs.Get(in.Gang)
 	switch {
 	case !slices.Contains(a.ended[:a.numArchiving], g):
@@ -171,8 +171,8 @@ func (a *Archiver) removeGang(g *gangs.Gang) {
 	a.ended = slices.Delete(a.ended, i, i+1)
 	a.numArchiving--
 	delete(a.retryAt, g.ID())
-	if a.gangs.Needed(g) { // a gang that was submitted in the meantime depends on it
-		a.gangs.Keep(g)
+	if a.gangs.MustStayInConsul(g) { // a gang that was submitted in the meantime depends on it
+		a.gangs.CountAsKept(g)
 		return
 	}
 	a.gangs.Remove(g)
@@ -197,8 +197,8 @@ func (a *Archiver) Expire() {
 
 // expireUsage deletes old usage history, and the accounts of unconfigured tenants that have none left.
 func (a *Archiver) expireUsage() {
-	a.step.Cut() // the deletions must not split a charge over two transactions
-	defer a.step.Cut()
+	a.step.EndBatch() // the deletions must not split a charge over two transactions
+	defer a.step.EndBatch()
 	tenants := a.engine.Rules().Tenants
 	a.ledger.Expire(a.step.Now(), func(name string) bool {
 		return slices.ContainsFunc(tenants, func(t scheduler.Tenant) bool { return t.Name == name })
@@ -212,8 +212,8 @@ func (a *Archiver) keepNeeded() {
 	next := a.numArchiving
 	end := max(a.numArchiving, len(a.ended)-max(1, a.maxFinished))
 	for _, g := range a.ended[next:end] {
-		if a.gangs.Needed(g) || next >= maxArchiving {
-			a.gangs.Keep(g)
+		if a.gangs.MustStayInConsul(g) || next >= maxArchiving {
+			a.gangs.CountAsKept(g)
 		} else {
 			a.ended[next] = g
 			next++

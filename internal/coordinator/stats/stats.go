@@ -49,28 +49,28 @@ func appendRecent[T any](recent []T, value T) []T {
 	return append(recent[max(0, len(recent)+1-maxSamples):], value)
 }
 
-// Launched records a gang's queue time, and whether its start is warm.
-func (s *Stats) Launched(g *gangs.Gang) {
+// RecordLaunch records a gang's queue time, and whether its start is warm.
+func (s *Stats) RecordLaunch(g *gangs.Gang) {
 	if g.Attempt() == 1 {
 		s.waitMillis[g.Tier()] = appendRecent(s.waitMillis[g.Tier()], max(0, gang.Millis(s.step.Now())-g.EligibleSince()))
 	}
 	if g.Spec().Warmup {
 		return
 	}
-	warm := !slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool { return l.Stage() < lanes.Admitted || l.Switching() })
+	warm := !slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool { return l.Stage() < lanes.Admitted || l.SwitchingModel() })
 	s.warmStarts[g.Tier()] = appendRecent(s.warmStarts[g.Tier()], warm)
-	s.step.Act(msg.StartMeasured{Workload: g.Workload(), Warm: warm, Waited: g.QueuedFor(s.step.Now())})
+	s.step.AddAction(msg.StartMeasured{Workload: g.Workload(), Warm: warm, Waited: g.QueuedFor(s.step.Now())})
 }
 
-// Stepped records a gang's time to its first step.
-func (s *Stats) Stepped(g *gangs.Gang) {
+// RecordFirstStep records a gang's time to its first step.
+func (s *Stats) RecordFirstStep(g *gangs.Gang) {
 	took := max(0, s.step.Now().Sub(time.UnixMilli(g.EligibleSince())))
 	s.firstSteps[g.Tier()] = appendRecent(s.firstSteps[g.Tier()], took)
-	s.step.Act(msg.FirstStepMeasured{Workload: g.Workload(), Took: took})
+	s.step.AddAction(msg.FirstStepMeasured{Workload: g.Workload(), Took: took})
 }
 
-// Requeued counts the ended attempt's run time since its last checkpoint as lost.
-func (s *Stats) Requeued(g *gangs.Gang) {
+// RecordRequeue counts the ended attempt's run time since its last checkpoint as lost.
+func (s *Stats) RecordRequeue(g *gangs.Gang) {
 	times := g.Times()
 	if times.Started == 0 || g.Restoring() {
 		return
@@ -81,8 +81,8 @@ func (s *Stats) Requeued(g *gangs.Gang) {
 	}
 	gpus := g.Members().GPUs()
 	lost := time.Duration(max(0, times.Ended-from)) * time.Millisecond
-	s.meter.Lose(gpus, lost)
-	s.step.Act(msg.LossMeasured{Workload: g.Workload(), GPUSeconds: float64(gpus) * lost.Seconds()})
+	s.meter.RecordLostTime(gpus, lost)
+	s.step.AddAction(msg.LossMeasured{Workload: g.Workload(), GPUSeconds: float64(gpus) * lost.Seconds()})
 }
 
 type gpuUse struct{ overhead, running int }
@@ -148,14 +148,14 @@ func (s *Stats) Goodput() (float64, goodput.Totals) {
 	return share, s.meter.Totals()
 }
 
-// Preempted counts a preemption.
-func (s *Stats) Preempted(g *gangs.Gang, cause scheduler.Cause) {
-	s.step.Act(msg.PreemptionMeasured{Workload: g.Workload(), Cause: string(cause)})
+// RecordPreemption counts a preemption.
+func (s *Stats) RecordPreemption(g *gangs.Gang, cause scheduler.Cause) {
+	s.step.AddAction(msg.PreemptionMeasured{Workload: g.Workload(), Cause: string(cause)})
 }
 
-// Ended counts a gang's outcome, unless it is a warm-up.
-func (s *Stats) Ended(g *gangs.Gang) {
+// RecordEnd counts a gang's outcome, unless it is a warm-up.
+func (s *Stats) RecordEnd(g *gangs.Gang) {
 	if !g.Spec().Warmup {
-		s.step.Act(msg.EndMeasured{Workload: g.Workload(), State: g.State()})
+		s.step.AddAction(msg.EndMeasured{Workload: g.Workload(), State: g.State()})
 	}
 }

@@ -34,7 +34,7 @@ func (s *Step) Run(now time.Time, work func()) msg.Effects {
 	s.now = now
 	s.out = msg.Effects{}
 	work()
-	s.Cut()
+	s.EndBatch()
 	slices.SortStableFunc(s.out.Actions, func(a, b msg.Action) int { return cmp.Compare(orderOf(a), orderOf(b)) })
 	return s.out
 }
@@ -49,22 +49,22 @@ func (s *Step) Deciding() bool { return s.deciding }
 func (s *Step) BeginDeciding() { s.deciding = true }
 
 // Notify wakes the watchers of a gang.
-func (s *Step) Notify(id gang.ID) { s.Act(msg.Changed{ID: id}) }
+func (s *Step) Notify(id gang.ID) { s.AddAction(msg.Changed{ID: id}) }
 
 // Reply sends the reply to a request.
-func (s *Step) Reply(to int, err error) { s.Act(msg.Answer{Reply: to, Err: err}) }
+func (s *Step) Reply(to int, err error) { s.AddAction(msg.Answer{Reply: to, Err: err}) }
 
 // Writes returns the set to which components add their modified records.
 func (s *Step) Writes() *writeset.Set { return &s.writes }
 
-// Write appends a transaction after the ones that Cut has already produced.
+// Write appends a transaction after the ones that EndBatch has already produced.
 func (s *Step) Write(batch gang.Batch) { s.out.Batches = append(s.out.Batches, batch) }
 
-// CutBetween is like Cut. If the records need several transactions, it surrounds them with the begin and commit
+// EndBatchWithMarkers is like EndBatch. If the records need several transactions, it surrounds them with the begin and commit
 // transactions that markers returns.
-func (s *Step) CutBetween(markers func() (begin, commit gang.Batch)) {
+func (s *Step) EndBatchWithMarkers(markers func() (begin, commit gang.Batch)) {
 	first := len(s.out.Batches)
-	s.Cut()
+	s.EndBatch()
 	if len(s.out.Batches) > first+1 {
 		begin, commit := markers()
 		s.out.Batches = append(slices.Insert(s.out.Batches, first, begin), commit)
@@ -80,16 +80,16 @@ const usualRecords = 25
 // Reserve ensures that the writes of the next input or decision share one transaction.
 func (s *Step) Reserve() { s.ReserveRecords(usualRecords) }
 
-// ReserveRecords ensures that the given number of further records share one transaction, by calling Cut if the
+// ReserveRecords ensures that the given number of further records share one transaction, by calling EndBatch if the
 // current batch is too full. A record is up to two changes.
 func (s *Step) ReserveRecords(records int) {
 	if s.writes.Len()+records > gang.MaxBatch/2 {
-		s.Cut()
+		s.EndBatch()
 	}
 }
 
-// Cut ends the current batch. The records modified so far are stored atomically, if they fit in one transaction.
-func (s *Step) Cut() {
+// EndBatch ends the current batch. The records modified so far are stored atomically, if they fit in one transaction.
+func (s *Step) EndBatch() {
 	records, batches := s.writes.TakeBatches()
 	for _, r := range records {
 		if g, ok := r.(interface{ Watched() gang.ID }); ok {
@@ -99,14 +99,16 @@ func (s *Step) Cut() {
 	s.out.Batches = append(s.out.Batches, batches...)
 }
 
-// Act adds an action to the step's effects.
-func (s *Step) Act(a msg.Action) { s.out.Actions = append(s.out.Actions, a) }
+// AddAction adds an action to the step's effects.
+func (s *Step) AddAction(a msg.Action) { s.out.Actions = append(s.out.Actions, a) }
 
-// Fault reports an internal error, which the leader logs and counts.
-func (s *Step) Fault(format string, args ...any) { s.Act(msg.Fault{Err: fmt.Errorf(format, args...)}) }
+// ReportInternalError reports an internal error, which the leader logs and counts.
+func (s *Step) ReportInternalError(format string, args ...any) {
+	s.AddAction(msg.Fault{Err: fmt.Errorf(format, args...)})
+}
 
 // Log logs a message for operators. args are alternating keys and values.
-func (s *Step) Log(text string, args ...any) { s.Act(msg.Log{Text: text, Args: args}) }
+func (s *Step) Log(text string, args ...any) { s.AddAction(msg.Log{Text: text, Args: args}) }
 
 // orderOf returns an action's sort key. Replies and notifications come after all other actions.
 func orderOf(a msg.Action) int {

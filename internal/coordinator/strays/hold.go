@@ -29,8 +29,8 @@ func (t *Tracker) isReplaced(o *orphan) bool {
 	return t.gangs.Get(o.run.Gang) == nil && len(resubmitted) > 0 && (started || !wanted)
 }
 
-// Runs reports whether an orphan does the work of a gang.
-func (t *Tracker) Runs(g *gangs.Gang) bool {
+// HasOrphanFor reports whether an orphan does the work of a gang.
+func (t *Tracker) HasOrphanFor(g *gangs.Gang) bool {
 	for _, o := range t.orphans {
 		if slices.Contains(t.gangsOf(o), g) {
 			return true

@@ -116,13 +116,13 @@ func (t *Tracker) Prune(listed map[gang.LaneID]bool) {
 	t.listed = true
 	for _, id := range slices.Concat(step.SortedKeys(t.nodeOf), step.SortedKeys(t.orphans)) {
 		if !listed[id] {
-			t.Removed(id)
+			t.HandleJobStopped(id)
 		}
 	}
 }
 
-// Removed handles a lane whose job was stopped.
-func (t *Tracker) Removed(id gang.LaneID) { t.stop(id, "its Nomad job was stopped") }
+// HandleJobStopped handles a lane whose job was stopped.
+func (t *Tracker) HandleJobStopped(id gang.LaneID) { t.stop(id, "its Nomad job was stopped") }
 
 func (t *Tracker) ensureOrphan(id gang.LaneID) *orphan {
 	if t.orphans[id] == nil {
@@ -148,7 +148,7 @@ func (t *Tracker) Admit(in msg.KeeperAdmit) {
 		return
 	}
 	const why = "unknown lane: it was closed, or its record is missing from Consul"
-	t.step.Act(msg.RefuseLane{To: in.Keeper, Reason: why})
+	t.step.AddAction(msg.RefuseLane{To: in.Keeper, Reason: why})
 	// The refused keeper may be a second allocation. The orphan must then keep running.
 	if o := t.orphans[in.Lane]; o != nil && (o.keeper == in.Keeper || o.keeper == msg.Keeper{} && in.State != msg.KeeperNew) {
 		o.keeper = msg.Keeper{}
@@ -164,9 +164,9 @@ func (t *Tracker) review(id gang.LaneID) {
 		t.stop(id, "its attempt is over")
 	case o.job != "":
 		t.step.Log("leaving a lane without a record running; `gangd doctor -fix` stops it", "lane", id, "gang", o.run.Gang, "attempt", o.run.Attempt)
-		t.step.Act(msg.AdmitLane{To: o.keeper})
+		t.step.AddAction(msg.AdmitLane{To: o.keeper})
 	case t.listed:
-		t.Removed(id)
+		t.HandleJobStopped(id)
 	}
 }
 
@@ -203,7 +203,7 @@ func (t *Tracker) stop(id gang.LaneID, why string) {
 	o := t.orphans[id]
 	t.untrack(id)
 	if o != nil && o.keeper != (msg.Keeper{}) {
-		t.step.Act(msg.RefuseLane{To: o.keeper, Reason: why})
+		t.step.AddAction(msg.RefuseLane{To: o.keeper, Reason: why})
 	}
 	if o != nil && o.job != "" {
 		t.purge(id, o.job)
@@ -237,12 +237,12 @@ func (t *Tracker) purge(id gang.LaneID, job string) {
 	t.step.Log("purging jobs of an unknown lane", "job", job, "lane", id)
 	t.untrack(id)
 	t.purging[id] = strayPurge{job: job}
-	t.step.Act(msg.PurgeLane{Lane: id, Job: job})
+	t.step.AddAction(msg.PurgeLane{Lane: id, Job: job})
 }
 
-// Purged handles the result of a purge. It schedules a retry after a failure, because Nomad sends no more events for
+// HandlePurgeResult handles the result of a purge. It schedules a retry after a failure, because Nomad sends no more events for
 // a job that has ended.
-func (t *Tracker) Purged(in msg.LanePurged) {
+func (t *Tracker) HandlePurgeResult(in msg.LanePurged) {
 	p, ok := t.purging[in.Lane]
 	if !ok || in.Err == nil {
 		delete(t.purging, in.Lane)

@@ -20,12 +20,12 @@ type Watch struct {
 // NewWatch returns a watch for an attempt with the given number of members.
 func NewWatch(members int) *Watch { return &Watch{members: make([]member, members)} }
 
-// Excuse records that the gang cannot compute now, for example because it is saving. Samples that cover this moment
+// ExcuseIdleness records that the gang cannot compute now, for example because it is saving. Samples that cover this moment
 // do not add to its idle time. They do not reset it either, so periodic checkpoints cannot keep an idle gang alive.
-func (w *Watch) Excuse(now time.Time) { w.excusedAt = now }
+func (w *Watch) ExcuseIdleness(now time.Time) { w.excusedAt = now }
 
-// Done stops watching a member that has finished.
-func (w *Watch) Done(member int) { w.members[member].done = true }
+// MarkMemberDone stops watching a member that has finished.
+func (w *Watch) MarkMemberDone(member int) { w.members[member].done = true }
 
 // Observe records a member's sample.
 func (w *Watch) Observe(now time.Time, member int, s Sample) {
@@ -35,7 +35,7 @@ func (w *Watch) Observe(now time.Time, member int, s Sample) {
 	m.latest = s
 	m.received = now
 	if m.recordMemory(s.Total) {
-		w.Excuse(now)
+		w.ExcuseIdleness(now)
 	}
 	switch {
 	case m.done:

@@ -36,8 +36,8 @@ func (r *Registry) Conditions() (out []ganginfo.Condition) {
 	return out
 }
 
-// Started clears a template's fault when one of its lanes is admitted.
-func (r *Registry) Started(template string) { delete(r.faults, template) }
+// ClearFault clears a template's fault when one of its lanes is admitted.
+func (r *Registry) ClearFault(template string) { delete(r.faults, template) }
 
 // templateProbeInterval is the time between reads of an unavailable template.
 const templateProbeInterval = 5 * time.Second
@@ -69,9 +69,9 @@ func (r *Registry) Problem(name string) string {
 	return ""
 }
 
-// Seen records a template's version. If the version is new, it schedules a probe, because Nomad also reports a
+// RecordVersion records a template's version. If the version is new, it schedules a probe, because Nomad also reports a
 // stopped job as a new version.
-func (r *Registry) Seen(in msg.TemplateSeen) {
+func (r *Registry) RecordVersion(in msg.TemplateSeen) {
 	if tmpl := r.byName[in.Name]; tmpl != nil && in.Version > tmpl.version {
 		r.raiseVersion(tmpl, in.Version)
 		tmpl.hold.probeAt = r.step.Now()
@@ -91,13 +91,13 @@ func (r *Registry) ProbeDue() {
 		if h := &r.byName[name].hold; !h.probing && !h.probeAt.IsZero() && !r.step.Now().Before(h.probeAt) {
 			h.probing = true
 			h.probeAt = time.Time{}
-			r.step.Act(msg.ProbeTemplate{Name: name})
+			r.step.AddAction(msg.ProbeTemplate{Name: name})
 		}
 	}
 }
 
-// Probed applies the result of a probe. It reports whether a hold started or ended.
-func (r *Registry) Probed(in msg.TemplateProbed) (changed bool) {
+// HandleProbeResult applies the result of a probe. It reports whether a hold started or ended.
+func (r *Registry) HandleProbeResult(in msg.TemplateProbed) (changed bool) {
 	tmpl := r.byName[in.Name]
 	if tmpl == nil {
 		return false

@@ -116,8 +116,8 @@ func (h *History) Load(class Class) time.Duration {
 	return r.median(Load)
 }
 
-// Wake returns the median wake time of a class, or 0 if it is unknown.
-func (h *History) Wake(class Class) time.Duration {
+// WakeTime returns the median wake time of a class, or 0 if it is unknown.
+func (h *History) WakeTime(class Class) time.Duration {
 	r := h.current[class]
 	return r.median(Wake)
 }
@@ -131,9 +131,9 @@ func (h *History) Estimate(class Class) time.Duration {
 	return max(r.median(Run).Round(time.Second), time.Second)
 }
 
-// Complete returns the specification with estimates for the times that it leaves unset.
+// WithEstimates returns the specification with estimates for the times that it leaves unset.
 // It does not modify its argument. Estimates are in whole seconds.
-func (h *History) Complete(spec *gang.Spec) *gang.Spec {
+func (h *History) WithEstimates(spec *gang.Spec) *gang.Spec {
 	r, known := h.current[ClassOf(spec)]
 	if !known || spec.Overrides != nil {
 		return spec

@@ -38,7 +38,7 @@ func TestComplete(t *testing.T) {
 	h := New(new(writeset.Set))
 	base := gang.Spec{Model: "m", Template: "t", Tenant: "a", Tier: "production", GPUs: 8}
 	observe(h, ClassOf(&base), Run, 30, 50)
-	if h.Complete(&base).Estimate != 0 {
+	if h.WithEstimates(&base).Estimate != 0 {
 		t.Error("got an estimate from two runs, want none before minRuns")
 	}
 	for kind, seconds := range map[Kind][]time.Duration{Run: {40}, Step: {4}, Save: {9, 3, 9}, Restore: {7}} {
@@ -61,7 +61,7 @@ func TestComplete(t *testing.T) {
 		spec.Checkpoint = new(gang.Checkpoint)
 		c.change(&spec)
 		before := times(&spec)
-		if got := times(h.Complete(&spec)); got != c.want || times(&spec) != before {
+		if got := times(h.WithEstimates(&spec)); got != c.want || times(&spec) != before {
 			t.Errorf("%s: got %s, want %s; argument went from %s to %s", name, got, c.want, before, times(&spec))
 		}
 	}

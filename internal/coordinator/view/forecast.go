@@ -31,8 +31,8 @@ type Forecasts struct {
 // Deliver replaces the latest forecast.
 func (f *Forecasts) Deliver(in msg.Forecasted) { f.latest = in }
 
-// Arrived records a gang's arrival for later forecasts.
-func (f *Forecasts) Arrived(g scheduler.Gang, now time.Time) { f.arrivals.Add(g, now) }
+// RecordArrival records a gang's arrival for later forecasts.
+func (f *Forecasts) RecordArrival(g scheduler.Gang, now time.Time) { f.arrivals.Add(g, now) }
 
 // ForecastNeed describes how urgently a new forecast is needed.
 type ForecastNeed int

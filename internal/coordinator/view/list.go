@@ -149,7 +149,7 @@ func (v *Reader) summarize(g *gangs.Gang, explainer *scheduler.Explainer, scratc
 		s.Since = g.Times().Decided
 		s.Step = g.Progress().Step
 		s.Steps = g.Progress().Steps
-		if v.src.Gangs.Active(g.Run()) != nil {
+		if v.src.Gangs.ActiveOfRun(g.Run()) != nil {
 			s.Telemetry = g.Telemetry(v.Now())
 			s.IdleMillis = g.DisplayedIdle(v.Now()).Milliseconds()
 		}

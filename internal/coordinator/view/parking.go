@@ -15,7 +15,7 @@ func (v *Reader) parkingByNode() map[string][]client.LaneParking {
 		if p := l.ParkingReport(); p != nil {
 			out[l.Node()] = append(out[l.Node()], client.LaneParking{
 				Lane: string(l.ID()), GPUs: slices.Clone(l.GPUs()), Active: l.Model(), Parked: parkedModels(p.Models),
-				ActiveBytes: p.ActiveBytes, UsedBytes: p.UsedBytes(), BudgetBytes: p.BudgetBytes, Switching: l.Switching(),
+				ActiveBytes: p.ActiveBytes, UsedBytes: p.UsedBytes(), BudgetBytes: p.BudgetBytes, Switching: l.SwitchingModel(),
 			})
 		}
 	}
@@ -74,7 +74,7 @@ func (v *Reader) locateModel(spec *gang.Spec) *client.ModelLocation {
 			out.ActiveLanes++
 		case l.HasParked(spec.Model):
 			out.ParkedLanes++
-			out.WakeMillis = v.src.Engine.Wake(spec.LoadKey()).Milliseconds()
+			out.WakeMillis = v.src.Engine.WakeTime(spec.LoadKey()).Milliseconds()
 		}
 	}
 	for _, pin := range spec.Pins {

@@ -40,7 +40,7 @@ type Sources struct {
 		ExpectedTimes(gang.ID, time.Time) (starts, ends, protected time.Time)
 		FirstStep(gang.ID) time.Time
 		Load(key string) time.Duration
-		Wake(key string) time.Duration
+		WakeTime(key string) time.Duration
 	}
 	Queue interface {
 		Empty() bool
@@ -71,7 +71,7 @@ type Sources struct {
 		Current() capacity.Plan
 		Explain(*gangs.Gang, *ganginfo.WaitReason)
 		MaxGPUs() int
-		Provisions(*gangs.Gang, client.WaitCode) bool
+		IsProvisioningFor(*gangs.Gang, client.WaitCode) bool
 	}
 	Health interface {
 		Breaker() health.Breaker
@@ -96,5 +96,5 @@ type Sources struct {
 	Budgets   interface{ Exhausted(*gangs.Gang) string }
 	Ledger    interface{ Totals() map[string]int64 }
 	Stats     interface{ AddTo(*client.Shares) }
-	Strays    interface{ Runs(*gangs.Gang) bool }
+	Strays    interface{ HasOrphanFor(*gangs.Gang) bool }
 }

@@ -38,7 +38,7 @@ func (v *Reader) describeInto(g *gangs.Gang, full bool, explainer *scheduler.Exp
 		v.src.Gangs.DescribeBlocked(g, &s)
 	case g.State() == gang.Queued && !g.InEngine() && v.src.Templates.Problem(g.Template()) != "":
 		s.SetWait(&ganginfo.WaitReason{Code: client.WaitTemplateUnavailable, Detail: v.src.Templates.Problem(g.Template())})
-	case g.State() == gang.Queued && !g.InEngine() && v.src.Strays.Runs(g):
+	case g.State() == gang.Queued && !g.InEngine() && v.src.Strays.HasOrphanFor(g):
 		s.SetWait(&ganginfo.WaitReason{Code: client.WaitBackoff, Detail: "an attempt that Consul has no record of is still running; `gangd doctor -fix` stops it"})
 	case g.State() == gang.Queued && !g.InEngine():
 		detail := fmt.Sprintf("backing off until %s: %s", g.NotBefore().UTC().Format(time.TimeOnly), g.Why())
@@ -82,7 +82,7 @@ func (v *Reader) describeInto(g *gangs.Gang, full bool, explainer *scheduler.Exp
 			ms.Allocation = l.AnyAllocation()
 			ms.UUIDs = l.UUIDs()
 			ms.Ports = l.Addresses(g.Spec().Overrides)
-			ms.Done = g.State() == gang.Running && !g.Unfinished(l)
+			ms.Done = g.State() == gang.Running && !g.HasUnfinishedMemberOn(l)
 		} else if g.State() == gang.Running { // the member finished early
 			ms.LaneState = string(gang.LaneIdle)
 			ms.Allocation = g.Lanes()[i].AnyAllocation()
@@ -146,7 +146,7 @@ func (v *Reader) storeWaitDetail(g *gangs.Gang) string {
 	if why, failing := v.src.Checkpoints.ResumeWaitReason(g); failing {
 		return why
 	}
-	if l := g.WaitingForStore(); l != nil && v.src.Gangs.Active(g.Run()) != nil {
+	if l := g.WaitingForStore(); l != nil && v.src.Gangs.ActiveOfRun(g.Run()) != nil {
 		return l.DescribeStoreWait(v.src.Nodes.Name)
 	}
 	return ""

@@ -17,7 +17,7 @@ func (v *Reader) describeGPUs(g *gangs.Gang, s *ganginfo.Status) {
 			s.Utilization = s.Utilization.Plus(l.Utilization())
 		}
 	}
-	if v.src.Gangs.Active(g.Run()) == nil {
+	if v.src.Gangs.ActiveOfRun(g.Run()) == nil {
 		return
 	}
 	now := v.Now()
@@ -54,7 +54,7 @@ func (v *Reader) describeNodeGPUs(n *cluster.Node, s *client.NodeStatus) {
 // sampledGangs yields the launching and running gangs that have had a sample.
 func (v *Reader) sampledGangs(yield func(*gangs.Gang) bool) {
 	for _, g := range v.src.Gangs.All() {
-		if g.Sampled() && v.src.Gangs.Active(g.Run()) != nil && !yield(g) {
+		if g.HasGPUWatch() && v.src.Gangs.ActiveOfRun(g.Run()) != nil && !yield(g) {
 			return
 		}
 	}

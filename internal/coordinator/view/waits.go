@@ -97,7 +97,7 @@ func (s *waitSurvey) pendingReason(g *gangs.Gang) client.WaitCode {
 		return ReasonRequiredCheck
 	case s.src.Budgets.Exhausted(g) != "":
 		return client.WaitBudget
-	case s.src.Pools.Provisions(g, code):
+	case s.src.Pools.IsProvisioningFor(g, code):
 		return client.WaitProvisioning
 	case s.src.Caches.Delays(g.ID(), code) && !s.engine.Unmatched(g.ID()):
 		return client.WaitWeights

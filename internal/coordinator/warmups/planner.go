@@ -61,7 +61,7 @@ type State struct {
 	Succeeded iter.Seq[*gang.Spec]
 }
 
-// Request asks for Count warm-up gangs. The caller reports the outcome with Planner.Submitted.
+// Request asks for Count warm-up gangs. The caller reports the outcome with Planner.RecordSubmission.
 type Request struct {
 	Spec  gang.Spec
 	Count int
@@ -81,8 +81,8 @@ func (p *Planner) Declare(d catalog.Declaration) {
 	p.due = time.Time{}
 }
 
-// Submitted records the outcome of the Request for a Spec.Model, and reports whether it was refused for a new reason.
-func (p *Planner) Submitted(model, refusal string) bool {
+// RecordSubmission records the outcome of the Request for a Spec.Model, and reports whether it was refused for a new reason.
+func (p *Planner) RecordSubmission(model, refusal string) bool {
 	s, known := p.submissions[model]
 	if known {
 		p.submissions[model] = submission{next: s.next, refusal: refusal}

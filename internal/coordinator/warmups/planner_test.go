@@ -43,7 +43,7 @@ func TestReconcile_RequestsMissingLanesOnce(t *testing.T) {
 	if got, _ := p.Reconcile(s); len(got) != 0 {
 		t.Errorf("got %+v while a request is in flight, want no new request", got)
 	}
-	p.Submitted("wan", "queue is full")
+	p.RecordSubmission("wan", "queue is full")
 	if got, _ := p.Reconcile(s); len(got) != 1 {
 		t.Errorf("got %+v, want a retry", got)
 	}

@@ -107,15 +107,15 @@ func (p *Planner) historyOf(name string, s State) *modelHistory {
 		p.histories[name] = new(modelHistory)
 		for spec := range s.Succeeded {
 			if gang.ModelName(spec.Model) == name {
-				p.Succeeded(spec)
+				p.RecordSuccess(spec)
 			}
 		}
 	}
 	return p.histories[name]
 }
 
-// Succeeded adds a successful gang to its model's history, if the model has one and the gang shares its lanes.
-func (p *Planner) Succeeded(spec *gang.Spec) {
+// RecordSuccess adds a successful gang to its model's history, if the model has one and the gang shares its lanes.
+func (p *Planner) RecordSuccess(spec *gang.Spec) {
 	if h := p.histories[gang.ModelName(spec.Model)]; h != nil && !spec.Warmup && spec.SharesLanes() {
 		h.gangs = append(h.gangs[max(0, len(h.gangs)-historyGangs+1):], new(spec.WarmupSpec()))
 	}

@@ -12,7 +12,7 @@
 //
 // To pass it to the ranks:
 //
-//  1. Unless it is an override, extend msg.StartRun, launcher.startMember, linkadapter's runOrder and link.proto.
+//  1. Unless it is an override, extend msg.StartRun, launcher.sendRunOrder, linkadapter's runOrder and link.proto.
 //  2. Set the variable in keeper/launch/env.go, even if it is empty, or a warm runner keeps the previous value.
 //  3. Raise gang.LinkProtocol, and keep the gang off keepers below it (see Lane.TooOld), which would ignore the field.
 //  4. Describe it in plugins/settings/variables_test.go. To allow ${NAME}, add it to taskconfig.RunVariables.

@@ -20,7 +20,7 @@ type Cache interface {
 	// Report returns nil until there is something to report.
 	Report() *weights.Report
 	Changed() <-chan struct{}
-	Order(weights.Order)
+	SetOrder(weights.Order)
 }
 
 // noCache is the Cache of a Node that has none.
@@ -28,7 +28,7 @@ type noCache struct{}
 
 func (noCache) Report() *weights.Report  { return nil }
 func (noCache) Changed() <-chan struct{} { return nil }
-func (noCache) Order(weights.Order)      {}
+func (noCache) SetOrder(weights.Order)   {}
 
 // CacheReported is the state of the weights cache on the host with these GPUs.
 type CacheReported struct {
@@ -127,7 +127,7 @@ func decodeOrder(m *linkpb.Downloads) weights.Order {
 func deliverDownloads(cache Cache) func(context.Context, *linkpb.NodeOrder) {
 	return func(_ context.Context, order *linkpb.NodeOrder) {
 		if m := order.GetDownloads(); m != nil {
-			cache.Order(decodeOrder(m))
+			cache.SetOrder(decodeOrder(m))
 		}
 	}
 }

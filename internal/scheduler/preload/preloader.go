@@ -76,7 +76,7 @@ func (p *Preloader) copyValue(pool cluster.Pool, extraCopies int) float64 {
 	e := p.Engine
 	key := gang.LoadKeyOfLaneKey(pool.Model)
 	copies := float64(max(1, e.Cluster.Copies(pool)+extraCopies))
-	saves := max(e.Models.Load(key)-e.Models.Wake(key), time.Second) // The floor applies if the times are unknown.
+	saves := max(e.Models.Load(key)-e.Models.WakeTime(key), time.Second) // The floor applies if the times are unknown.
 	return p.Requests.Demand(pool, e.Now) * saves.Seconds() / (copies * copies)
 }
 
@@ -169,7 +169,7 @@ func (r *PreloadRound) loadReservedModels() {
 			r.reserved[reservedModel{n, pending.Shape.Lane}] = true
 			if l.CanSwitchTo(pending.Shape.Lane, h.GPUs) && !l.RAM.Has(pending.Shape.Lane) && pending.Sizes[0].Allows(n) && r.mayLoad(n, l) {
 				if evict, _, ok := r.chooseEviction(n, l); ok {
-					r.Order(n, l, pending.Shape.Lane, evict)
+					r.EmitPreload(n, l, pending.Shape.Lane, evict)
 				}
 			}
 		}
@@ -191,7 +191,7 @@ func (r *PreloadRound) visit(n *cluster.Node) {
 			continue
 		}
 		if evict, lost, ok := r.chooseEviction(n, l); ok && wanted[at].value > preloadGain*lost {
-			r.Order(n, l, wanted[at].Pool.Model, evict)
+			r.EmitPreload(n, l, wanted[at].Pool.Model, evict)
 			wanted[at].value = r.copyValue(wanted[at].Pool, 1)
 			slices.SortStableFunc(wanted, byValueDescending)
 		}
@@ -226,8 +226,8 @@ func (r *PreloadRound) chooseEviction(n *cluster.Node, l *cluster.WarmSet) (evic
 	return evict, lost, ok
 }
 
-// Order emits a Preload for a lane. The model replaces evict, unless that is empty.
-func (r *PreloadRound) Order(n *cluster.Node, l *cluster.WarmSet, key, evict string) {
+// EmitPreload emits a Preload for a lane. The model replaces evict, unless that is empty.
+func (r *PreloadRound) EmitPreload(n *cluster.Node, l *cluster.WarmSet, key, evict string) {
 	e := r.Engine
 	ram := l.RAM.Without(evict)
 	load := e.Models.Load(gang.LoadKeyOfLaneKey(key))

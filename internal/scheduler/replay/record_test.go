@@ -234,7 +234,7 @@ func TestWriter_RotatesFiles(t *testing.T) {
 			w.Begin(rules, e.Snapshot())
 			begins++
 		}
-		applyEvents(e, w.Take, n, scheduler.NodeSet{Node: testNode(fmt.Sprint("n", n%50))}, scheduler.Submit{Gang: testGang(fmt.Sprint("g", n), uint64(n+1), "low")})
+		applyEvents(e, w.Record, n, scheduler.NodeSet{Node: testNode(fmt.Sprint("n", n%50))}, scheduler.Submit{Gang: testGang(fmt.Sprint("g", n), uint64(n+1), "low")})
 		n += 2
 		for len(w.queue) > 0 { // Wait for the writer, which is slower than this loop.
 			runtime.Gosched()
@@ -270,14 +270,14 @@ func TestWriter_EncodesLargeStepsInTheBackground(t *testing.T) {
 		nodes = append(nodes, scheduler.NodeSet{Node: testNode(node)})
 		runs = append(runs, scheduler.Adopt{Gang: testGang(id, 100_000+i, "low"), Began: noon, Placement: gang.Placement{{Node: node, GPUs: []int{0, 1, 2, 3, 4, 5, 6, 7}}}})
 	}
-	applyEvents(e, w.Take, 0, scheduler.Together{nodes, runs, queue})
+	applyEvents(e, w.Record, 0, scheduler.Together{nodes, runs, queue})
 	var laterEvents []scheduler.Event // these events change all state that the large event created
 	for i := range maxInlineEvents {
 		node := testNode(fmt.Sprint("n", i))
 		node.GPUs[i%8].Healthy = false
 		laterEvents = append(laterEvents, scheduler.Release{Seat: scheduler.Seat{ID: gang.ID(fmt.Sprint("r", i)), Attempt: 1}}, scheduler.NodeSet{Node: node})
 	}
-	applyEvents(e, w.Take, 1, laterEvents...)
+	applyEvents(e, w.Record, 1, laterEvents...)
 	w.Close()
 	if n := stepsOf(t, path); n != uint64(1+len(laterEvents)) || w.Lost() > 0 {
 		t.Errorf("%d steps of %d, %d lost", n, 1+len(laterEvents), w.Lost())
@@ -308,7 +308,7 @@ func TestWriter_FailingDiskDoesNotBlock(t *testing.T) {
 	w := NewWriter(Options{Path: filepath.Join(t.TempDir(), "none", "record.jsonl"), MaxBytes: 1000, Log: hclog.New(&hclog.LoggerOptions{Output: &log})})
 	e := scheduler.New(rules)
 	w.Begin(rules, e.Snapshot())
-	applyEvents(e, w.Take, 0, sampleEvents...)
+	applyEvents(e, w.Record, 0, sampleEvents...)
 	w.Close()
 	if w.Lost() != uint64(len(sampleEvents)) || strings.Count(log.String(), "recording paused") != 1 {
 		t.Errorf("%d of %d steps were lost; log: %s", w.Lost(), len(sampleEvents), log.String())
@@ -358,7 +358,7 @@ func TestWriter_HungDiskHasABoundedQueue(t *testing.T) {
 	w := &Writer{options: Options{Log: hclog.NewNullLogger()}, queue: make(chan any, maxQueued)}
 	w.Begin(rules, scheduler.Snapshot{})
 	for range 2 * maxQueuedBytes >> 20 {
-		w.Take(scheduler.Tick{}, noon, []scheduler.Decision{large}, nil)
+		w.Record(scheduler.Tick{}, noon, []scheduler.Decision{large}, nil)
 	}
 	if queued := w.bytes.Load(); queued > maxQueuedBytes || w.Lost() == 0 || w.WantsBeginning() {
 		t.Errorf("%d bytes are queued, %d steps are lost, and WantsBeginning() = %t; want a bounded queue, lost steps and false", queued, w.Lost(), w.WantsBeginning())
@@ -379,7 +379,7 @@ func TestWriter_SlowDiskDropsSteps(t *testing.T) {
 	}
 	e := scheduler.New(rules)
 	w.Begin(rules, e.Snapshot())
-	applyEvents(e, w.Take, 0, sampleEvents...) // one step fits in the queue
+	applyEvents(e, w.Record, 0, sampleEvents...) // one step fits in the queue
 	if got := w.Lost(); got != uint64(len(sampleEvents))-1 {
 		t.Errorf("%d steps were lost", got)
 	}
@@ -391,7 +391,7 @@ func TestWriter_SlowDiskDropsSteps(t *testing.T) {
 	if w.WantsBeginning() {
 		t.Error("WantsBeginning() = true after Begin, want false")
 	}
-	applyEvents(e, w.Take, 10, scheduler.Tick{})
+	applyEvents(e, w.Record, 10, scheduler.Tick{})
 	<-w.queue
 	if next := <-w.queue; !bytes.Contains(next.([]byte), []byte(`"n":1,`)) {
 		t.Errorf("the item after the second head is %s, want step 1", next)

@@ -91,10 +91,10 @@ func (w *Writer) Begin(rules scheduler.Config, s scheduler.Snapshot) {
 	w.started = w.enqueue(&Head{Format: Format, Revision: Revision, Version: w.options.Version, Rules: rules, Snapshot: s})
 }
 
-// Take records a step. The caller must not modify the event afterwards, because a large event is encoded in the
+// Record records a step. The caller must not modify the event afterwards, because a large event is encoded in the
 // background. That lets a new leader, which submits the whole queue in one event, act on the decisions without
 // waiting.
-func (w *Writer) Take(ev scheduler.Event, at time.Time, decisions []scheduler.Decision, refused error) {
+func (w *Writer) Record(ev scheduler.Event, at time.Time, decisions []scheduler.Decision, refused error) {
 	if !w.started {
 		w.lost.Add(1)
 		return

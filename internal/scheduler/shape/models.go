@@ -57,8 +57,8 @@ func (t *Models) KnownWake(key string) time.Duration {
 	return cmp.Or(t.LearnedWakes[key], t.configured[gang.ModelName(gang.ModelOfLaneKey(key))].Wake)
 }
 
-// Wake returns the wake time to assume for a load key.
-func (t *Models) Wake(key string) time.Duration {
+// WakeTime returns the wake time to assume for a load key.
+func (t *Models) WakeTime(key string) time.Duration {
 	return AssumedWake(t.Load(key), t.KnownWake(key))
 }
 
@@ -78,7 +78,7 @@ func (t *Models) SetTimes(s *Shape) {
 		s.Load = 0 // An ordinary program loads its weights as part of its run time, in any lane.
 	}
 	s.read = s.Load
-	s.Wake = t.Wake(gang.LoadKeyOfLaneKey(s.Lane))
+	s.Wake = t.WakeTime(gang.LoadKeyOfLaneKey(s.Lane))
 	if s.Model != "" {
 		s.Load += t.opening
 	}

@@ -7,13 +7,13 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/contract"
 )
 
-// StopOverdue is how much longer a run is expected to take once its stop is overdue.
-const StopOverdue = time.Second
+// OverdueStopExtension is how much longer a run is expected to take once its stop is overdue.
+const OverdueStopExtension = time.Second
 
-// NextEnd returns a future time at which the run should end, extending its estimate if necessary.
-func (r *Run) NextEnd(now time.Time) time.Time {
+// ExtendEndPast returns a future time at which the run should end, extending its estimate if necessary.
+func (r *Run) ExtendEndPast(now time.Time) time.Time {
 	if r.Stop != nil {
-		return now.Add(StopOverdue)
+		return now.Add(OverdueStopExtension)
 	}
 	for !r.ExpectedEnd().After(now) {
 		if r.Estimate >= contract.MaxEstimate {
@@ -43,15 +43,17 @@ func (r *Run) EndIsGuessed(now time.Time) bool {
 }
 
 // Overran reports whether a run has exceeded its stated estimate.
-func (r *Run) Overran(now time.Time) bool { return r.Progress(now) > contract.StatedEstimate(r.Spec) }
+func (r *Run) Overran(now time.Time) bool {
+	return r.CompletedRunTime(now) > contract.StatedEstimate(r.Spec)
+}
 
-// ExtendGuesses applies contract.ExtendByAge to the runs whose ends are guessed, once in each review period.
-func (e *Engine) ExtendGuesses() {
+// ExtendGuessedEnds applies contract.ExtendByAge to the runs whose ends are guessed, once in each review period.
+func (e *Engine) ExtendGuessedEnds() {
 	if !e.Step.NewPeriod {
 		return
 	}
 	for _, r := range slices.Clone(e.Runs.ByEnd) {
-		if estimate := contract.ExtendByAge(r.Spec, r.Estimate, r.Progress(e.PeriodStart())); r.EndIsGuessed(e.Now) && estimate > r.Estimate {
+		if estimate := contract.ExtendByAge(r.Spec, r.Estimate, r.CompletedRunTime(e.PeriodStart())); r.EndIsGuessed(e.Now) && estimate > r.Estimate {
 			r.Estimate = estimate
 			e.Runs.Reestimate(r, e.Now)
 			e.Step.RecordOverrun(r)

@@ -105,19 +105,19 @@ func NewRun(pending *Pending, place gang.Placement, size placement.Size, gpu str
 	}
 }
 
-// Requeued returns the run as it would be queued after a graceful stop.
-func (r *Run) Requeued(now time.Time) *Pending {
+// AsRequeued returns the run as it would be queued after a graceful stop.
+func (r *Run) AsRequeued(now time.Time) *Pending {
 	pending := &Pending{
-		Gang: contract.Gang{ID: r.ID, Seq: r.Seq, Attempt: r.Attempt + 1, Spec: r.Spec, Done: r.Progress(now), UploadTime: r.UploadTime},
+		Gang: contract.Gang{ID: r.ID, Seq: r.Seq, Attempt: r.Attempt + 1, Spec: r.Spec, Done: r.CompletedRunTime(now), UploadTime: r.UploadTime},
 		Tier: r.Tier, Tenant: r.Tenant, Estimate: r.Estimate,
 	}
 	pending.SetShape(r.Shape)
 	return pending
 }
 
-// Overtake records that the run has started ahead of a gang with a reservation. If that gang is older and has the
+// RecordOvertaking records that the run has started ahead of a gang with a reservation. If that gang is older and has the
 // same organization and tier, the run's GPUs do not worsen its position.
-func (r *Run) Overtake(pending *Pending) {
+func (r *Run) RecordOvertaking(pending *Pending) {
 	r.Backfilled = true
 	if pending.Tier != r.Tier || pending.Tenant.Top() != r.Tenant.Top() || pending.Seq > r.Seq {
 		return
@@ -146,8 +146,8 @@ func (r *Run) Loading(now time.Time) bool { return r.Cold && now.Before(r.Ready)
 // TimeRunning returns the time since the run's first step.
 func (r *Run) TimeRunning(now time.Time) time.Duration { return max(0, now.Sub(r.Ready)) }
 
-// Progress returns the completed run time, at the preferred size and speed 1.
-func (r *Run) Progress(now time.Time) time.Duration {
+// CompletedRunTime returns the completed run time, at the preferred size and speed 1.
+func (r *Run) CompletedRunTime(now time.Time) time.Duration {
 	return r.Done + time.Duration(float64(r.TimeRunning(now))*r.Rate)
 }
 
@@ -157,7 +157,7 @@ func (r *Run) UnsavedTime(now time.Time) time.Duration {
 	case c == nil:
 		return r.TimeRunning(now) + time.Duration(float64(r.Done)/r.Rate)
 	case r.ReportsSaves:
-		return time.Duration(float64(r.Progress(now)-r.Saved) / r.Rate)
+		return time.Duration(float64(r.CompletedRunTime(now)-r.Saved) / r.Rate)
 	case c.Every == 0:
 		return r.TimeRunning(now)
 	default:

@@ -154,7 +154,7 @@ func (t *RunTable) SetEnd(r *Run, end time.Time) {
 }
 
 // Reestimate moves a run's expected end into the future.
-func (t *RunTable) Reestimate(r *Run, now time.Time) { t.SetEnd(r, r.NextEnd(now)) }
+func (t *RunTable) Reestimate(r *Run, now time.Time) { t.SetEnd(r, r.ExtendEndPast(now)) }
 
 // LastAttempt returns the last run of a requeued gang, or nil if that run has no effect on the next attempt.
 func (t *RunTable) LastAttempt(id gang.ID) *Run { return cmp.Or(t.ByID[id], t.Preempted[id]) }

@@ -6,8 +6,8 @@ import (
 	. "github.com/gangd/gangd/internal/sim/scenariotest"
 )
 
-// history adds the checks of TestMonth_Properties to a History.
-type history struct {
+// historyChecker adds the checks of TestMonth_Properties to a History.
+type historyChecker struct {
 	*History
 	t *testing.T
 }

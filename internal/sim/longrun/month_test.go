@@ -25,11 +25,11 @@ func TestMonth_Properties(t *testing.T) {
 			if seed%4 == 2 {
 				behaviors = append(behaviors, neverSaves)
 			}
-			histories := make(map[behavior]*history)
+			histories := make(map[behavior]*historyChecker)
 			for _, b := range behaviors {
 				t.Run(string(b), func(t *testing.T) {
 					w := generate(seed, b)
-					h := &history{w.Run(t, month), t}
+					h := &historyChecker{w.Run(t, month), t}
 					t.Logf("%d nodes, %d gangs, %d starts, utilization %.1f%%", len(h.Scenario.Nodes), w.gangCount, len(h.Attempts), 100*h.Summary.Utilization)
 					h.checkTiers()
 					h.checkGuarantee()
@@ -55,7 +55,7 @@ func tierIndex(g *Life) int { return tierOrder[g.Spec.Tier] }
 
 func hasGuarantee(g *Life) bool { return g.Spec.Tenant == owner || g.Spec.Tenant == resident }
 
-func (h *history) gangsWhere(match func(*Life) bool) (out []*Life) {
+func (h *historyChecker) gangsWhere(match func(*Life) bool) (out []*Life) {
 	for _, g := range h.Scenario.Gangs {
 		if match(h.Gangs[g.ID]) {
 			out = append(out, h.Gangs[g.ID])
@@ -66,7 +66,7 @@ func (h *history) gangsWhere(match func(*Life) bool) (out []*Life) {
 
 // checkTiers fails the test if a gang waits longer than maxWait only because lower tiers hold the GPUs, while no
 // pending gang competes with it.
-func (h *history) checkTiers() {
+func (h *historyChecker) checkTiers() {
 	for _, w := range h.windows(maxWait) {
 		waiting := h.gangsWhere(w.waitsIn)
 		for _, g := range waiting {
@@ -88,14 +88,14 @@ func (h *history) checkTiers() {
 
 // guarantee returns the GPUs that are guaranteed to the owner in a window, and equally to the resident. An outage can
 // reduce them to half of the healthy GPUs.
-func (h *history) guarantee(w *window) int {
+func (h *historyChecker) guarantee(w *window) int {
 	configured := h.Scenario.Rules.Tenants[slices.IndexFunc(h.Scenario.Rules.Tenants, func(t scheduler.Tenant) bool { return t.Name == owner })].Guaranteed
 	return min(configured, w.capacity()/2)
 }
 
 // checkGuarantee fails the test if one of the owner's gangs waits longer than maxWait for borrowers, while all of the
 // owner's gangs fit in its guarantee.
-func (h *history) checkGuarantee() {
+func (h *historyChecker) checkGuarantee() {
 	owned := h.gangsWhere(func(g *Life) bool { return g.Spec.Tenant == owner })
 	for _, w := range h.windows(maxWait) {
 		guaranteed := h.guarantee(w)
@@ -129,7 +129,7 @@ func savesCheaply(g *Life) bool {
 
 // checkIdleGPUs fails the test if a gang that saves cheaply waits for two hours although it fits on idle GPUs and
 // within its quota.
-func (h *history) checkIdleGPUs() {
+func (h *historyChecker) checkIdleGPUs() {
 	for _, w := range h.windows(2 * time.Hour) {
 		_, quotaUsed := w.heldGPUs(capped)
 		for _, g := range h.gangsWhere(w.waitsThroughout) {
@@ -146,7 +146,7 @@ func (h *history) checkIdleGPUs() {
 
 // checkNewcomers checks that the visitor starts a short gang within 30 minutes, and a batch of gangs within an hour.
 // It does so only if enough GPUs are held by gangs that save cheaply and belong to tenants above their share.
-func (h *history) checkNewcomers(weights []float64) {
+func (h *historyChecker) checkNewcomers(weights []float64) {
 	total := 0.0
 	for _, weight := range weights {
 		total += weight
@@ -185,7 +185,7 @@ func (h *history) checkNewcomers(weights []float64) {
 // checkGain checks that the first busy tenant gains no useful GPU time from behavior b, compared with being honest.
 // The two simulations also diverge by chance, so the check tolerates a gain of 10% plus the work of the tenant's
 // largest gang.
-func checkGain(t *testing.T, histories map[behavior]*history, b behavior) {
+func checkGain(t *testing.T, histories map[behavior]*historyChecker, b behavior) {
 	tenant := busyTenant(0)
 	largest := 0.0
 	for _, g := range histories[honest].gangsWhere(func(g *Life) bool { return g.Spec.Tenant == tenant }) {
@@ -205,7 +205,7 @@ func wasReclaimed(a *Attempt) bool {
 }
 
 // checkOverhead checks that moves and reclaims cost less than 5% of the allocated GPU time in saves, restores and lost work.
-func (h *history) checkOverhead() {
+func (h *historyChecker) checkOverhead() {
 	cost := 0.0
 	stops := 0
 	for _, a := range h.Attempts {

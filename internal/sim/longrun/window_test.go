@@ -13,14 +13,14 @@ import (
 // window is a time span of a history. It determines from the records alone where a gang could have run.
 type window struct {
 	Span
-	h *history
+	h *historyChecker
 	// attempts lists the attempts that held GPUs at any time in the window.
 	attempts []*Attempt
 	// down holds the nodes that were down at any time in the window.
 	down map[string]bool
 }
 
-func (h *history) window(from, length time.Duration) *window {
+func (h *historyChecker) window(from, length time.Duration) *window {
 	w := &window{Span: Span{From: from, To: from + length}, h: h, down: make(map[string]bool)}
 	for _, a := range h.Attempts {
 		if a.Overlap(w.Span) > 0 {
@@ -39,7 +39,7 @@ func (h *history) window(from, length time.Duration) *window {
 }
 
 // windows returns windows of the given length that cover the month. Each overlaps the next by half.
-func (h *history) windows(length time.Duration) (out []*window) {
+func (h *historyChecker) windows(length time.Duration) (out []*window) {
 	for from := time.Duration(0); from+length < month; from += length / 2 {
 		out = append(out, h.window(from, length))
 	}
@@ -138,7 +138,7 @@ func (w *window) membersThatFit(g *Life, blocks func(*Attempt) bool) (most int) 
 }
 
 // usefulGPUSeconds returns a tenant's GPU time up to the time until, less the work that had to be repeated.
-func (h *history) usefulGPUSeconds(tenant string, until time.Duration) (gpuSeconds float64) {
+func (h *historyChecker) usefulGPUSeconds(tenant string, until time.Duration) (gpuSeconds float64) {
 	for _, a := range h.Attempts {
 		if a.Gang.Spec.Tenant != tenant {
 			continue

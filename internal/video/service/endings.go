@@ -23,7 +23,7 @@ type Endings interface {
 	Subscribe(ctx context.Context, tenants []string) error
 	// AwaitEndings blocks until there are endings. It returns the same ones until they are passed to Announced.
 	AwaitEndings(ctx context.Context, limit int) ([]ganginfo.Ending, error)
-	Announced(ctx context.Context, ids []gang.ID) error
+	MarkAnnounced(ctx context.Context, ids []gang.ID) error
 }
 
 // Subscribers reads from Consul which tenants have a webhook for gang events. It can be called before Lead.
@@ -68,5 +68,5 @@ func (s *Service) announceBatch(run *loopRun) error {
 	for i, ending := range endings {
 		ids[i] = ending.ID
 	}
-	return s.cfg.Endings.Announced(run.ctx, ids)
+	return s.cfg.Endings.MarkAnnounced(run.ctx, ids)
 }

@@ -31,7 +31,7 @@ func (h *harness) AwaitEndings(ctx context.Context, _ int) (endings []ganginfo.E
 	}
 }
 
-func (h *harness) Announced(_ context.Context, ids []gang.ID) error {
+func (h *harness) MarkAnnounced(_ context.Context, ids []gang.ID) error {
 	h.locked(func() {
 		h.endings = slices.DeleteFunc(h.endings, func(e ganginfo.Ending) bool { return slices.Contains(ids, e.ID) })
 	})

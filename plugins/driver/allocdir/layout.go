@@ -39,11 +39,11 @@ func (d Dir) LocalSave() string { return filepath.Join(d.CurrentRun(), "save") }
 // StoredFiles returns the directory, in CurrentRun, for hard links to the checkpoint files that are already in the blob store.
 func (d Dir) StoredFiles() string { return filepath.Join(d.CurrentRun(), "stored") }
 
-// Restoring returns the directory for the local files from which a checkpoint is being restored.
-func (d Dir) Restoring() string { return d.join(privateName, "restoring") }
+// RestoreDir returns the directory for the local files from which a checkpoint is being restored.
+func (d Dir) RestoreDir() string { return d.join(privateName, "restoring") }
 
-// Containers returns the directory for the ranks' writable layers.
-func (d Dir) Containers() string { return filepath.Join(string(d), privateName, containersName) }
+// ContainersDir returns the directory for the ranks' writable layers.
+func (d Dir) ContainersDir() string { return filepath.Join(string(d), privateName, containersName) }
 
 func (d Dir) join(names ...string) string { return filepath.Join(string(d), filepath.Join(names...)) }
 

@@ -109,9 +109,9 @@ func (v Volume) report(l level) *linkpb.DiskPressure {
 	return &linkpb.DiskPressure{Problem: strings.ToValidUTF8(problem, "?")}
 }
 
-// Examine measures the lanes in stateDir, and returns a report. It stops measuring when ctx ends. It returns nil
+// MeasurePressure measures the lanes in stateDir, and returns a report. It stops measuring when ctx ends. It returns nil
 // unless the volume is low.
-func (v Volume) Examine(ctx context.Context, stateDir string) *linkpb.DiskPressure {
+func (v Volume) MeasurePressure(ctx context.Context, stateDir string) *linkpb.DiskPressure {
 	if l, low := v.find(level.isLow); low {
 		return v.examine(ctx, l, stateDir)
 	}

@@ -114,7 +114,7 @@ func TestExamine_CountsWhatALaneOccupies(t *testing.T) {
 	must(t, errors.Join(err, n.addLane("hog").SetKeeper(lane.Keeper{Ref: self})))
 	n.addLane("other")
 	n.write("hog/file", 9*mib)
-	if p := n.volume.Examine(t.Context(), n.stateDir); p != nil {
+	if p := n.volume.MeasurePressure(t.Context(), n.stateDir); p != nil {
 		t.Fatalf("pressure with half of the disk free: %v", p)
 	}
 	n.write("hog/deleted", 8*mib)
@@ -128,7 +128,7 @@ func TestExamine_CountsWhatALaneOccupies(t *testing.T) {
 		os.Symlink(n.path("hog"), n.path("other/symlink")), os.Mkdir(n.path("other/mount"), 0o700),
 		unix.Mount(n.path("hog"), n.path("other/mount"), "", unix.MS_BIND, ""),
 	))
-	p := n.volume.Examine(t.Context(), n.stateDir)
+	p := n.volume.MeasurePressure(t.Context(), n.stateDir)
 	if p.GetLane() != "hog" || !p.GetOffender() || !strings.HasPrefix(p.GetUse(), "17.0 MiB") || !strings.Contains(p.GetProblem(), "1.0 MiB of 20.0 MiB") {
 		t.Errorf("got pressure %v, want the lane hog as the offender", p)
 	}
@@ -144,7 +144,7 @@ func TestExamine_FailedUploadsDoNotExcuseALane(t *testing.T) {
 		n.write(entry+"/file", 11*mib)
 		n.addLane("hog")
 		n.write("hog/file", 8*mib)
-		p := n.volume.Examine(t.Context(), n.stateDir)
+		p := n.volume.MeasurePressure(t.Context(), n.stateDir)
 		if p.GetOffender() != failed || strings.Contains(p.GetProblem(), "hold 11.0 MiB") != failed {
 			t.Errorf("%s: got %v", entry, p)
 		}
@@ -159,7 +159,7 @@ func TestExamine_Inodes(t *testing.T) {
 	for i := range 190 {
 		n.write(fmt.Sprint("hog/", i), 0)
 	}
-	if p := n.volume.Examine(t.Context(), n.stateDir); p.GetLane() != "hog" || !p.GetOffender() || p.GetUse() != "190 inodes" {
+	if p := n.volume.MeasurePressure(t.Context(), n.stateDir); p.GetLane() != "hog" || !p.GetOffender() || p.GetUse() != "190 inodes" {
 		t.Errorf("got pressure %v, want the lane hog as the offender", p)
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
-// examineLimit limits how long measuring a full disk delays the report of a failure.
-const examineLimit = 5 * time.Second
+// measurePressureTimeout limits how long measuring a full disk delays the report of a failure.
+const measurePressureTimeout = 5 * time.Second
 
 // reportDiskPressure checks the disk if one of the actions reports a failure. If the disk is full, it reports that to
 // the leader first.
@@ -23,10 +23,10 @@ func (k *keeper) reportDiskPressure(ctx context.Context, now time.Time, actions 
 	if k.cfg.AllocDir == "" || !slices.ContainsFunc(actions, reportsFailure) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, examineLimit)
+	ctx, cancel := context.WithTimeout(ctx, measurePressureTimeout)
 	defer cancel()
 	volume := diskpressure.Volume{Dir: filepath.Dir(string(k.cfg.AllocDir)), MinFreeMiB: k.cfg.Node.DiskMinFreeMiB}
-	if p := volume.Examine(ctx, filepath.Dir(string(k.dir))); p != nil {
+	if p := volume.MeasurePressure(ctx, filepath.Dir(string(k.dir))); p != nil {
 		k.relay.send(now, &linkpb.KeeperReport{Report: &linkpb.KeeperReport_DiskPressure{DiskPressure: p}})
 	}
 }

@@ -16,7 +16,7 @@ func (k *keeper) handOverSuccess(run *linkpb.Run) (spool.Kept, error) {
 	k.handOverMu.Lock()
 	defer k.handOverMu.Unlock()
 	outcome := spool.Outcome{Succeeded: true, DiscardCheckpoint: !run.GetKeepFinalCheckpoint()}
-	if err := k.checkpoints.ReturnHome(); err != nil {
+	if err := k.checkpoints.MoveDirsToTaskDir(); err != nil {
 		k.log.Warn("failed to move the checkpoint directories back into the lane", "error", err)
 	}
 	if err := spool.ResolveLinks(k.cfg.AllocDir); err != nil {
@@ -48,7 +48,7 @@ func (k *keeper) handOver(actions []machine.Action) {
 		}
 		return
 	}
-	returnErr := k.checkpoints.ReturnHome()
+	returnErr := k.checkpoints.MoveDirsToTaskDir()
 	if err := k.checkpoints.PrepareForResume(); err != nil {
 		k.log.Warn("failed to keep a local copy of the checkpoint", "error", err)
 	}

@@ -34,7 +34,7 @@ type source struct {
 
 // Gather links the sets in dirs into an allocation. It omits sets that it cannot read, or that predate a reboot.
 func Gather(alloc allocdir.Dir, dirs []string) *Sources {
-	s := &Sources{dir: alloc.Restoring(), byID: make(map[string]*source), usedInodes: make(map[uint64]bool)}
+	s := &Sources{dir: alloc.RestoreDir(), byID: make(map[string]*source), usedInodes: make(map[uint64]bool)}
 	s.Close() // a killed keeper may have left links behind
 	for n, dir := range dirs {
 		linkDir := filepath.Join(s.dir, strconv.Itoa(n))

@@ -9,25 +9,25 @@ import (
 
 // ambiguityWarning returns a warning about a restored path whose content may not be what the program expects, or "".
 // view holds the files that the directory gets, keyed by path.
-func (m Member) ambiguityWarning(dir int, view map[string]checkpoint.File, trees []checkpoint.Tree) string {
+func (m Member) ambiguityWarning(dirRank int, restoredFiles map[string]checkpoint.File, savedTrees []checkpoint.Tree) string {
 	replaced := func(f checkpoint.File) bool {
-		got, restored := view[f.Path]
-		return restored && got.Rank != dir && got.SHA256 != f.SHA256 && !f.Log && !isLog(f.Path) && !isTemporary(f.Path)
+		got, restored := restoredFiles[f.Path]
+		return restored && got.Rank != dirRank && got.SHA256 != f.SHA256 && !f.Log && !isLog(f.Path) && !isTemporary(f.Path)
 	}
-	merged := m.Settings.Layout == gang.LayoutMerged || checkpoint.IsMerged(trees) // mergedView reports its own conflicts
-	for rank, t := range trees {
+	merged := m.Settings.Layout == gang.LayoutMerged || checkpoint.IsMerged(savedTrees) // mergedView reports its own conflicts
+	for rank, t := range savedTrees {
 		for _, f := range t.Files {
 			if !merged && replaced(f) {
-				return fmt.Sprintf("ranks saved different versions of %q, and the other ranks resumed with that of rank %d", shorten(f.Path), view[f.Path].Rank)
+				return fmt.Sprintf("ranks saved different versions of %q, and the other ranks resumed with that of rank %d", shorten(f.Path), restoredFiles[f.Path].Rank)
 			}
 		}
 		for _, f := range t.Touched {
-			if rank == dir && replaced(f) {
-				return fmt.Sprintf("a rank touched or rewrote %q without changing it, and resumed with the version of rank %d", shorten(f.Path), view[f.Path].Rank)
+			if rank == dirRank && replaced(f) {
+				return fmt.Sprintf("a rank touched or rewrote %q without changing it, and resumed with the version of rank %d", shorten(f.Path), restoredFiles[f.Path].Rank)
 			}
 		}
 		for _, folder := range t.Superseded {
-			if _, restored := view[folder]; restored {
+			if _, restored := restoredFiles[folder]; restored {
 				return fmt.Sprintf(`the restored folder %q lacks the files of rank %d; set the checkpoint's keep to "all"`, shorten(folder), rank)
 			}
 		}

@@ -36,7 +36,7 @@ func TestDetectBackground_ContinuousWrites(t *testing.T) {
 					_, err := d.Scan(g.now)
 					must(t, err)
 				}
-				return d.Busy(g.now, noneOpen) == ""
+				return d.BusyReason(g.now, noneOpen) == ""
 			}
 			for range 2 {
 				d.Begin(g.step)
@@ -45,7 +45,7 @@ func TestDetectBackground_ContinuousWrites(t *testing.T) {
 				} else if !got {
 					return
 				}
-				d.Request(1)
+				d.MarkRequested(1)
 				replace(g)
 				if !settles(func() {}) || !d.Written() {
 					t.Fatal("the save did not settle")
@@ -74,7 +74,7 @@ func TestDetectLogs_ExemptsOnlyText(t *testing.T) {
 			_, err := d.Scan(g.now)
 			must(t, err)
 		}
-		if settled := d.Busy(g.now, noneOpen) == ""; settled != want {
+		if settled := d.BusyReason(g.now, noneOpen) == ""; settled != want {
 			t.Errorf("%s keeps growing, and the directory has settled: %t", name, settled)
 		}
 

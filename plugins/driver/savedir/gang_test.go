@@ -136,7 +136,7 @@ func (g *testGang) begin(workers int) {
 	for _, n := range g.nodes {
 		n.Begin(g.newest.Step)
 		if workers > 0 {
-			n.Request(g.now, func(*Dir) int { return workers })
+			n.MarkRequested(g.now, func(*Dir) int { return workers })
 		}
 	}
 }

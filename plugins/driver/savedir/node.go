@@ -45,7 +45,7 @@ func (n *Node) Scan(now time.Time, isOpen func(process.FileID) bool) (all Change
 		settled := now.UnixMilli()-d.unrecorded[name].End >= n.Settings.Settle.Milliseconds()
 		return e == nil || settled && !isOpen(e.file)
 	}
-	if pending && n.Busy(now, isOpen) == "" {
+	if pending && n.BusyReason(now, isOpen) == "" {
 		n.record(now.UnixMilli(), func(*Dir, string) bool { return true })
 	} else if n.hasRankMarker(finished) { // record a finished marker now, because its rank may write another before the other ranks pause
 		n.record(now.UnixMilli(), finished)
@@ -64,19 +64,19 @@ func (n *Node) hasRankMarker(finished func(*Dir, string) bool) bool {
 	return false
 }
 
-// Busy describes a file that is being written, or returns "".
-func (n *Node) Busy(now time.Time, isOpen func(process.FileID) bool) string {
+// BusyReason describes a file that is being written, or returns "".
+func (n *Node) BusyReason(now time.Time, isOpen func(process.FileID) bool) string {
 	for _, d := range n.Dirs {
-		if why := d.Busy(now, isOpen); why != "" {
+		if why := d.BusyReason(now, isOpen); why != "" {
 			return fmt.Sprintf("rank %d: %s", d.Rank, why)
 		}
 	}
 	return ""
 }
 
-// Skip accounts for a period without scans in which the program was frozen. Such a pause does not mean that a save
+// SkipFrozenPeriod accounts for a period without scans in which the program was frozen. Such a pause does not mean that a save
 // has ended, so the times of a save in progress are shifted by its duration.
-func (n *Node) Skip(frozen time.Duration) {
+func (n *Node) SkipFrozenPeriod(frozen time.Duration) {
 	for _, d := range n.Dirs {
 		if !d.changedAt.IsZero() {
 			d.changedAt = d.changedAt.Add(frozen)
@@ -96,13 +96,13 @@ func (n *Node) Begin(committed int) {
 	}
 }
 
-// Request records that the program is about to be signalled. workers returns the number of recipients that use a directory.
-func (n *Node) Request(now time.Time, workers func(*Dir) int) {
+// MarkRequested records that the program is about to be signalled. workers returns the number of recipients that use a directory.
+func (n *Node) MarkRequested(now time.Time, workers func(*Dir) int) {
 	n.signalledAt = now
 	n.signalCount++
 	for _, d := range n.Dirs {
 		if count := workers(d); count > 0 {
-			d.Request(count)
+			d.MarkRequested(count)
 		}
 	}
 }

@@ -40,14 +40,14 @@ type Query struct {
 	Finished bool
 }
 
-// Status returns the progress of the save. The directories must not be Busy.
+// Status returns the progress of the save. Call it only if BusyReason returns "".
 func (n *Node) Status(q Query) Status {
 	s := Status{Idle: !q.Due, Unanswered: true}
 	layout := n.Settings.Layout
 	// Every directory must get a new file if the layout says so, or if any directory but the first has one.
 	allWrite := layout == gang.LayoutPerRank || layout == gang.LayoutAuto && slices.ContainsFunc(n.Dirs[1:], (*Dir).Written)
 	for _, d := range n.Dirs {
-		if d.Answered() {
+		if d.ChangedSinceRequest() {
 			s.Unanswered = false
 		}
 		if (q.Exited(d) || !q.Due) && !d.Written() {

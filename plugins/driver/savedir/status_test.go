@@ -340,7 +340,7 @@ func TestBusy_UntilQuietAndClosed(t *testing.T) {
 	_, err := d.Scan(g.now)
 	must(t, err)
 	busy := func(after time.Duration, open bool) bool {
-		return d.Busy(g.now.Add(after), func(process.FileID) bool { return open }) != ""
+		return d.BusyReason(g.now.Add(after), func(process.FileID) bool { return open }) != ""
 	}
 	if recent, open, done := busy(time.Second/2, false), busy(time.Hour, true), busy(time.Second, false); !recent || !open || done {
 		t.Errorf("busy: recent %t, open %t, done %t", recent, open, done)
@@ -357,8 +357,8 @@ func TestNode_SkipHidesAPauseWithinASave(t *testing.T) {
 		_, err := n.Scan(g.now, noneOpen)
 		must(t, err)
 		g.now = g.now.Add(frozen)
-		n.Skip(frozen)
-		if n.Busy(g.now, noneOpen) == "" {
+		n.SkipFrozenPeriod(frozen)
+		if n.BusyReason(g.now, noneOpen) == "" {
 			t.Errorf("after a pause of %v, half a save has settled", frozen)
 		}
 		g.runScript("m6")

@@ -61,12 +61,12 @@ func discard(path string) {
 	_ = os.Rename(path, filepath.Join(filepath.Dir(path), discardedPrefix+rand.Text()))
 }
 
-// Copies gives a lane access to the checkpoint files on its node.
-type Copies struct{ Alloc allocdir.Dir }
+// CheckpointCopies gives a lane access to the checkpoint files on its node.
+type CheckpointCopies struct{ Alloc allocdir.Dir }
 
 // Take returns the files that the node has of a gang's checkpoints, for one member. It discards the copies among
 // them, so that no two programs get the same file. The attempt that restores them leaves new copies when it ends.
-func (c Copies) Take(id gang.ID, member int) *localsave.Sources {
+func (c CheckpointCopies) Take(id gang.ID, member int) *localsave.Sources {
 	spool := spoolPath(c.Alloc)
 	lock, err := os.Open(spool)
 	if err != nil { // the spool does not exist before the first run
@@ -111,9 +111,9 @@ func copiesOf(spool string, id gang.ID) (dirs []string) {
 }
 
 // Drop immediately deletes the copies of all gangs, to free disk space. Anything that it fails to delete is trimmed later.
-func (c Copies) Drop() { _ = allocdir.RemoveAll(spoolPath(c.Alloc), copiesDir) }
+func (c CheckpointCopies) Drop() { _ = allocdir.RemoveAll(spoolPath(c.Alloc), copiesDir) }
 
-// DropCopies is like Copies.Drop, for the driver plugin.
+// DropCopies is like CheckpointCopies.Drop, for the driver plugin.
 func DropCopies(stateDir string) {
 	if spool, err := os.Readlink(Dir(stateDir)); err == nil {
 		_ = allocdir.RemoveAll(spool, copiesDir)

@@ -12,17 +12,17 @@ import (
 )
 
 // Every field that an earlier release's driver and keeper stored is still read with the same value.
-func TestDriverState_KeepsReleasedValues(t *testing.T) {
+func TestDriverState_ReadsStateOfEarlierReleases(t *testing.T) {
 	dirs, err := filepath.Glob("../../../e2e/compat/testdata/*/lane*")
 	if len(dirs) == 0 {
 		t.Fatalf("no fixtures: %v", err)
 	}
 	for _, dir := range dirs {
-		t.Run(filepath.Base(filepath.Dir(dir))+"/"+filepath.Base(dir), func(t *testing.T) { requireReleasedLane(t, dir+"/") })
+		t.Run(filepath.Base(filepath.Dir(dir))+"/"+filepath.Base(dir), func(t *testing.T) { requireNoStoredFieldLost(t, dir+"/") })
 	}
 }
 
-func requireReleasedLane(t *testing.T, dir string) {
+func requireNoStoredFieldLost(t *testing.T, dir string) {
 	var handle driverState
 	text, readErr := os.ReadFile(dir + "handle.json")
 	config, configErr := lane.Dir(dir).Config()

@@ -51,13 +51,13 @@ type Source func(ctx context.Context, f client.CheckpointFile, local io.ReadWrit
 // Open starts or continues a download to target, which must be new or empty.
 func Open(target string) (_ *Staging, err error) {
 	s := &Staging{target: filepath.Clean(target)}
-	dir, err := destination.StagingDir(s.target)
+	parent, err := destination.StagingDir(s.target)
 	if err != nil {
 		return nil, fmt.Errorf("cannot write to %s: %w", target, err)
 	}
 	s.path = s.target + stagingSuffix
-	if dir == s.target && !isOwnDirectory(s.path) { // an earlier download may have started before the target existed
-		s.path = filepath.Join(dir, stagingSuffix)
+	if parent == s.target && !isOwnDirectory(s.path) { // an earlier download may have started before the target existed
+		s.path = filepath.Join(parent, stagingSuffix)
 	}
 	if err := os.Mkdir(s.Path(), 0o700); err != nil && !isOwnDirectory(s.Path()) {
 		return nil, err

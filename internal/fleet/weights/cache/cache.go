@@ -21,8 +21,8 @@ type Cache struct {
 	// freeBytes is replaced in tests.
 	freeBytes func() int64
 
-	// structureMu is held while versions are added, published, repaired or evicted. Lock it before mu.
-	structureMu sync.Mutex
+	// versionsMu is held while versions are added, published, repaired or evicted. Lock it before mu.
+	versionsMu sync.Mutex
 
 	// mu guards the maps and the mutable fields of their values. It is never held for slow I/O.
 	mu       sync.Mutex
@@ -60,17 +60,17 @@ func Open(dir string, limitBytes int64) (*Cache, error) {
 		return nil, weights.DiskError.Errorf("another driver uses %s: give each Nomad client its own weights_dir", dir)
 	}
 	if err != nil {
-		return nil, diskFault(err)
+		return nil, classifyDiskError(err)
 	}
 	if err := c.load(); err != nil {
 		c.Close()
-		return nil, diskFault(err)
+		return nil, classifyDiskError(err)
 	}
 	return c, nil
 }
 
-// LeaveFree makes the cache leave reserve() bytes of its file system free. Call it before the first download.
-func (c *Cache) LeaveFree(reserve func() int64) {
+// SetFreeSpaceReserve makes the cache leave reserve() bytes of its file system free. Call it before the first download.
+func (c *Cache) SetFreeSpaceReserve(reserve func() int64) {
 	free := c.freeBytes
 	c.freeBytes = func() int64 { return free() - reserve() }
 }
@@ -86,7 +86,7 @@ func (c *Cache) load() error {
 			if err != nil {
 				return c.isLeased(digest)
 			}
-			v := c.index(digest, m)
+			v := c.registerVersion(digest, m)
 			for _, f := range v.files {
 				if isIntact(c.dir.file(f.id), f.File) {
 					f.setComplete()
@@ -122,8 +122,8 @@ func (c *Cache) prune(subdir string, keep func(name string) bool) error {
 	return err
 }
 
-// index adds a version to the maps, unless it is already there.
-func (c *Cache) index(digest string, m *weights.Manifest) *version {
+// registerVersion adds a version to the maps, unless it is already there.
+func (c *Cache) registerVersion(digest string, m *weights.Manifest) *version {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if v := c.versions[digest]; v != nil {
@@ -183,8 +183,8 @@ func (c *Cache) update(change func()) {
 	c.changed = make(chan struct{})
 }
 
-// readLocked calls get with mu held, and returns its result.
-func readLocked[T any](c *Cache, get func() T) T {
+// withLock calls get with mu held, and returns its result.
+func withLock[T any](c *Cache, get func() T) T {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return get()

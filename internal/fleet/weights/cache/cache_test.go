@@ -197,7 +197,7 @@ func TestTrim_FreesTheReserve(t *testing.T) {
 		must(t, os.Chtimes(c.dir.version(m.digest), time.Time{}, time.Unix(int64(i+1), 0)))
 	}
 	c.freeBytes = func() int64 { return 12 - 4*int64(len(c.versions)) }
-	c.LeaveFree(func() int64 { return 3 })
+	c.SetFreeSpaceReserve(func() int64 { return 3 })
 	if evicted, err := c.Trim(); !evicted || err != nil {
 		t.Fatalf("Trim() = %t, %v, want true, nil", evicted, err)
 	}

@@ -40,7 +40,7 @@ func (c *Cache) Begin(ctx context.Context, manifest []byte, keep []string) (*Dow
 	}
 	d, err := c.reserve(ctx, manifest, m, keep)
 	if err != nil {
-		return nil, diskFault(err)
+		return nil, classifyDiskError(err)
 	}
 	for _, f := range d.version.files {
 		if err := c.resume(ctx, f); err != nil {
@@ -52,11 +52,11 @@ func (c *Cache) Begin(ctx context.Context, manifest []byte, keep []string) (*Dow
 }
 
 func (c *Cache) reserve(ctx context.Context, encoded []byte, m *weights.Manifest, keep []string) (*Download, error) {
-	c.structureMu.Lock()
-	defer c.structureMu.Unlock()
+	c.versionsMu.Lock()
+	defer c.versionsMu.Unlock()
 	digest := weights.Sum(encoded)
 	isNew := c.versions[digest] == nil
-	v := c.index(digest, m) // index first, so that eviction keeps the files that the new version shares
+	v := c.registerVersion(digest, m) // index first, so that eviction keeps the files that the new version shares
 	if err := c.prepare(v, encoded, keep); err != nil {
 		if isNew {
 			_ = c.remove(v) // the next Open removes any leftovers
@@ -68,13 +68,13 @@ func (c *Cache) reserve(ctx context.Context, encoded []byte, m *weights.Manifest
 }
 
 // prepare discards a version's damaged files, evicts other versions to make space, writes the manifest and allocates
-// the missing files. The caller holds c.structureMu.
+// the missing files. The caller holds c.versionsMu.
 func (c *Cache) prepare(v *version, manifest []byte, keep []string) error {
 	if err := c.dir.create(); err != nil { // an operator may have emptied the cache
 		return err
 	}
 	for _, f := range v.files {
-		if readLocked(c, func() bool { return f.state == complete }) && !isIntact(c.dir.file(f.id), f.File) {
+		if withLock(c, func() bool { return f.state == complete }) && !isIntact(c.dir.file(f.id), f.File) {
 			if _, err := os.Lstat(c.dir.file(f.id)); err != nil && !isDamage(err) {
 				return err
 			}
@@ -82,7 +82,7 @@ func (c *Cache) prepare(v *version, manifest []byte, keep []string) error {
 		}
 	}
 	for _, l := range v.missingLayers() {
-		c.invalidateUsers(l)
+		c.invalidateVersionsUsing(l)
 	}
 	if err := c.evictFor(v, keep); err != nil {
 		return err
@@ -143,7 +143,7 @@ func (d *Download) Missing() iter.Seq[Piece] {
 		for _, f := range d.version.files {
 			for i, sum := range f.Pieces {
 				offset, bytes := f.Piece(i)
-				if readLocked(d.cache, func() bool { return f.pieces[i] != verified }) && !yield(Piece{f.id, sum, offset, bytes, f, i}) {
+				if withLock(d.cache, func() bool { return f.pieces[i] != verified }) && !yield(Piece{f.id, sum, offset, bytes, f, i}) {
 					return
 				}
 			}
@@ -178,7 +178,7 @@ func (d *Download) Store(ctx context.Context, p Piece, src io.Reader) error {
 			f.setVerified(p.index)
 		}
 	})
-	return diskFault(err)
+	return classifyDiskError(err)
 }
 
 func (c *Cache) write(p Piece, src io.Reader) error {
@@ -197,24 +197,24 @@ func (d *Download) Publish() error {
 	c.update(func() { v.unpacking = pending })
 	defer c.update(func() { v.unpacking = nil })
 	for _, f := range v.files {
-		if err := c.seal(f); err != nil {
-			return diskFault(err)
+		if err := c.syncAndMakeReadOnly(f); err != nil {
+			return classifyDiskError(err)
 		}
 	}
 	if err := c.unpackAll(d.ctx, pending); err != nil {
-		return diskFault(err)
+		return classifyDiskError(err)
 	}
-	c.structureMu.Lock()
-	defer c.structureMu.Unlock()
-	if !readLocked(c, v.isComplete) || len(v.missingLayers()) > 0 {
+	c.versionsMu.Lock()
+	defer c.versionsMu.Unlock()
+	if !withLock(c, v.isComplete) || len(v.missingLayers()) > 0 {
 		return ErrRestart
 	}
 	for _, f := range v.manifest.Files {
-		if err := c.dir.createPrivateDir(v.digest, f); err != nil {
-			return diskFault(err)
+		if err := c.dir.createPrivateDirIfNeeded(v.digest, f); err != nil {
+			return classifyDiskError(err)
 		}
 		if err := c.hardLink(f, filepath.Join(c.dir.data(v.digest), f.Path)); err != nil {
-			return diskFault(err)
+			return classifyDiskError(err)
 		}
 	}
 	touch(c.dir.version(v.digest))

@@ -57,7 +57,7 @@ func (c *Cache) shortfallOf(v *version) shortfall {
 	}
 	reserved := slices.Clone(v.layers) // count the space for these layers, which unlike files are not preallocated
 	for _, other := range c.versions {
-		if readLocked(c, func() bool { return other.downloads > 0 }) {
+		if withLock(c, func() bool { return other.downloads > 0 }) {
 			reserved = append(reserved, other.layers...)
 		}
 	}
@@ -71,7 +71,7 @@ func (c *Cache) shortfallOf(v *version) shortfall {
 }
 
 // evictFor removes the least recently used versions until v fits. It removes nothing if v would still not fit. The
-// caller holds c.structureMu.
+// caller holds c.versionsMu.
 func (c *Cache) evictFor(v *version, keep []string) error {
 	if size := v.manifest.Bytes() + v.manifest.Unpacked(); size > c.capacityBytes {
 		return weights.TooLarge.Errorf("the version (%s) is larger than the cache (%s): increase weights_max_mib",
@@ -85,7 +85,7 @@ func (c *Cache) evictFor(v *version, keep []string) error {
 		if needed.err(c) == nil {
 			break
 		}
-		if other == v || slices.Contains(keep, other.digest) || readLocked(c, func() bool { return other.downloads > 0 }) {
+		if other == v || slices.Contains(keep, other.digest) || withLock(c, func() bool { return other.downloads > 0 }) {
 			continue
 		}
 		if locked, err := lock(c.dir.version(other.digest), syscall.LOCK_EX|syscall.LOCK_NB); err == nil {
@@ -119,16 +119,16 @@ func (c *Cache) evictFor(v *version, keep []string) error {
 	return err
 }
 
-// Trim evicts unused versions, least recently used first, until the space reserved with LeaveFree is free. It reports
+// Trim evicts unused versions, least recently used first, until the space reserved with SetFreeSpaceReserve is free. It reports
 // whether it evicted any.
 func (c *Cache) Trim() (evicted bool, err error) {
-	c.structureMu.Lock()
-	defer c.structureMu.Unlock()
+	c.versionsMu.Lock()
+	defer c.versionsMu.Unlock()
 	for _, v := range c.versionsByLastUse() {
 		if c.freeBytes() >= 0 {
 			break
 		}
-		if readLocked(c, func() bool { return v.downloads > 0 }) {
+		if withLock(c, func() bool { return v.downloads > 0 }) {
 			continue
 		}
 		if locked, lockErr := lock(c.dir.version(v.digest), syscall.LOCK_EX|syscall.LOCK_NB); lockErr == nil {
@@ -162,7 +162,7 @@ func (c *Cache) isLeased(digest string) bool {
 	return errors.Is(err, syscall.EWOULDBLOCK)
 }
 
-// remove deletes a version, with the files and layers that no other version shares. The caller holds c.structureMu.
+// remove deletes a version, with the files and layers that no other version shares. The caller holds c.versionsMu.
 func (c *Cache) remove(v *version) (err error) {
 	// Remove the manifest first, because the next Open finishes the removal of any version without one.
 	paths := []string{c.dir.manifest(v.digest), c.dir.version(v.digest)}

@@ -18,7 +18,7 @@ type file struct {
 	weights.File
 	id string
 	// diskMu is held shared by writers of pieces, and exclusively while the file is scanned, renamed or removed. Lock
-	// it after Cache.structureMu and before Cache.mu.
+	// it after Cache.versionsMu and before Cache.mu.
 	diskMu sync.RWMutex
 
 	state         fileState
@@ -78,7 +78,7 @@ func (f *file) copyPiece(i int, dst io.Writer, src io.Reader) error {
 		}
 		hash.Write(chunk)
 		if _, err := dst.Write(chunk); err != nil {
-			return diskFault(err)
+			return classifyDiskError(err)
 		}
 	}
 	if hex.EncodeToString(hash.Sum(nil)) != f.Pieces[i] {
@@ -129,8 +129,8 @@ func (c *Cache) resume(ctx context.Context, f *file) error {
 	return nil
 }
 
-// seal makes a file durable and read-only once it has all its pieces.
-func (c *Cache) seal(f *file) error {
+// syncAndMakeReadOnly makes a file durable and read-only once it has all its pieces.
+func (c *Cache) syncAndMakeReadOnly(f *file) error {
 	f.diskMu.Lock()
 	defer f.diskMu.Unlock()
 	if f.state == complete {

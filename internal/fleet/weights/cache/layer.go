@@ -63,9 +63,9 @@ func (v *version) missingLayers() []*layer {
 	return slices.DeleteFunc(slices.Clone(v.layers), (*layer).isUnpacked)
 }
 
-// invalidateUsers marks the versions that use a missing layer as not ready, and notifies their leases. The caller
-// holds c.structureMu.
-func (c *Cache) invalidateUsers(l *layer) {
+// invalidateVersionsUsing marks the versions that use a missing layer as not ready, and notifies their leases. The caller
+// holds c.versionsMu.
+func (c *Cache) invalidateVersionsUsing(l *layer) {
 	for _, v := range c.versions {
 		if slices.Contains(v.layers, l) {
 			c.update(func() { v.ready = false })

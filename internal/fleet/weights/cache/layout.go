@@ -84,8 +84,8 @@ func (l layout) create() error {
 		makeDirs(l.path(layersDir), 0o700), makeDirs(l.path(scratchDir), 0o700))
 }
 
-// createPrivateDir creates the version's weights.PrivateDir, which only the cache's owner can enter, if the file belongs there.
-func (l layout) createPrivateDir(digest string, f weights.File) error {
+// createPrivateDirIfNeeded creates the version's weights.PrivateDir, which only the cache's owner can enter, if the file belongs there.
+func (l layout) createPrivateDirIfNeeded(digest string, f weights.File) error {
 	if !strings.HasPrefix(f.Path, weights.PrivateDir+"/") {
 		return nil
 	}
@@ -159,8 +159,8 @@ func makeDirs(dir string, mode os.FileMode) error {
 	return os.Chmod(dir, mode)
 }
 
-// diskFault classifies an error of the file system.
-func diskFault(err error) error {
+// classifyDiskError classifies an error of the file system.
+func classifyDiskError(err error) error {
 	switch {
 	case err == nil || errors.Is(err, ErrRestart) || errors.As(err, new(weights.Fault)):
 		return err

@@ -19,7 +19,7 @@ import (
 // Verify hashes a version again and discards its damaged files. The version is not ready until a Download has
 // published it again. If a file cannot be checked, Verify keeps it and returns an error.
 func (c *Cache) Verify(ctx context.Context, digest string) error {
-	v := readLocked(c, func() *version { return c.versions[digest] })
+	v := withLock(c, func() *version { return c.versions[digest] })
 	if v == nil {
 		return nil
 	}
@@ -29,7 +29,7 @@ func (c *Cache) Verify(ctx context.Context, digest string) error {
 			continue
 		}
 		if err := c.rehash(ctx, f); err != nil && !errors.Is(err, ErrRestart) {
-			return diskFault(err)
+			return classifyDiskError(err)
 		}
 	}
 	return nil
@@ -39,13 +39,13 @@ func (c *Cache) Verify(ctx context.Context, digest string) error {
 // nine tenths of the time, to limit its load on the disk. It calls report with ErrRestart for each file that it
 // discards, and with another error for each file that it cannot check. Intact versions stay ready throughout.
 func (c *Cache) Scrub(ctx context.Context, report func(path string, err error)) {
-	for _, f := range readLocked(c, func() []*file { return slices.Collect(maps.Values(c.files)) }) {
+	for _, f := range withLock(c, func() []*file { return slices.Collect(maps.Values(c.files)) }) {
 		started := time.Now()
 		cached := func() bool { return c.files[f.id] == f }
-		if !readLocked(c, func() bool { return f.state == complete }) {
+		if !withLock(c, func() bool { return f.state == complete }) {
 			continue
 		}
-		if err := c.rehash(ctx, f); err != nil && ctx.Err() == nil && readLocked(c, cached) {
+		if err := c.rehash(ctx, f); err != nil && ctx.Err() == nil && withLock(c, cached) {
 			report(f.Path, err)
 		}
 		if retry.Sleep(ctx, 9*time.Since(started)) != nil {
@@ -87,8 +87,8 @@ func (c *Cache) rehash(ctx context.Context, f *file) error {
 			return err
 		}
 	}
-	c.structureMu.Lock()
-	defer c.structureMu.Unlock()
+	c.versionsMu.Lock()
+	defer c.versionsMu.Unlock()
 	if c.files[f.id] == f {
 		c.discard(f)
 	}
@@ -106,7 +106,7 @@ func (c *Cache) rescanPartial(f *file) bool {
 	return true
 }
 
-// discard removes a damaged file from every version. The caller holds c.structureMu.
+// discard removes a damaged file from every version. The caller holds c.versionsMu.
 func (c *Cache) discard(f *file) {
 	f.diskMu.Lock()
 	defer f.diskMu.Unlock()

@@ -59,7 +59,7 @@ func (s *Stager) drainFor(now time.Time, b *scheduler.Backlog, r placement.Reque
 			d.gang = "" // the node no longer suits the gang, so make the next survey end the drain
 		}
 		for _, pin := range g.pins {
-			s.Want(now, node, pin)
+			s.RequestDownload(now, node, pin)
 		}
 	}
 }

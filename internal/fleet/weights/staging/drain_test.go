@@ -63,7 +63,7 @@ func TestDrain_KeepsVersionsOfGangsAhead(t *testing.T) {
 			}
 			if c.elsewhere {
 				f.join("b")
-				f.stager.Report(f.now, "b", weights.Report{CapacityBytes: 1, Copies: []weights.Copy{readyCopy(model)}})
+				f.stager.ApplyReport(f.now, "b", weights.Report{CapacityBytes: 1, Copies: []weights.Copy{readyCopy(model)}})
 			}
 			f.enqueue("rival", "t", c.tier, model)
 			f.advance(drainAfter)

@@ -46,7 +46,7 @@ func TestImages_UnpackingIsNotAStall(t *testing.T) {
 	}
 	f.checkDownloading("a")
 	f.checkWaitReason("unpacking the tenant's image on 1 node: 50% (5.0 GiB of 10.0 GiB)")
-	f.stager.Want(f.now, "b", pin)
+	f.stager.RequestDownload(f.now, "b", pin)
 	f.step()
 	if nodes := f.stager.Tree().Nodes(pin.Digest); nodes[0].Source != "" || nodes[1].Source != "a" {
 		t.Errorf("got %+v, want node a without a source, and node b reading from a", nodes)
@@ -61,8 +61,8 @@ func TestImages_UnpackingIsNotAStall(t *testing.T) {
 func TestImages_NewLayerDoesNotWaitForEmptyPeer(t *testing.T) {
 	f := newFixture(t, 40<<30, "a", "b")
 	pin := imagePin("image:torch:2")
-	f.stager.Want(f.now, "a", pin)
-	f.stager.Want(f.now, "b", pin)
+	f.stager.RequestDownload(f.now, "a", pin)
+	f.stager.RequestDownload(f.now, "b", pin)
 	f.step()
 	f.report("b", weights.Copy{Digest: pin.Digest, State: weights.Downloading, Bytes: pin.Bytes - 1<<20})
 	if source := f.orders["b"].Fetches[0].Source.Node; source != weights.Origin {

@@ -31,7 +31,7 @@ func (s *Stager) Prefetch(now time.Time, p weights.Prefetch) error {
 		nodes = s.prefetchTargets(now, pins, p.Count)
 	}
 	for _, n := range nodes {
-		s.tree.Want(now, n.ID, p.Pin.Digest, p.Pin.Bytes)
+		s.tree.RequestDownload(now, n.ID, p.Pin.Digest, p.Pin.Bytes)
 	}
 	return nil
 }
@@ -92,7 +92,7 @@ func (s *Stager) prefetchOnJoined(now time.Time) {
 		for _, v := range popular[:min(len(popular), versionsOnJoin)] {
 			if v.gpus > 0 && v.pin.DiskBytes() <= budget {
 				budget -= v.pin.DiskBytes()
-				s.Want(now, node, v.pin)
+				s.RequestDownload(now, node, v.pin)
 			}
 		}
 	}

@@ -192,7 +192,7 @@ func (s *Stager) startDownloads(now time.Time, b *scheduler.Backlog, slots []slo
 	started := false
 	for _, chosen := range slots {
 		for _, pin := range pins {
-			if s.Want(now, chosen.Node.ID, pin) {
+			if s.RequestDownload(now, chosen.Node.ID, pin) {
 				started = true
 			}
 		}

@@ -114,9 +114,9 @@ func New(engine Engine, settings weights.Settings, state func(gang.ID) gang.Stat
 // Tree returns the planner of the transfers. Send reports through the Stager.
 func (s *Stager) Tree() *tree.Planner { return s.tree }
 
-// Want is like tree.Planner.Want, but skips a node that cannot use the version.
-func (s *Stager) Want(now time.Time, node string, pin gang.Pin) bool {
-	return s.Lacks(node, pin) == "" && s.tree.Want(now, node, pin.Digest, pin.Bytes)
+// RequestDownload is like tree.Planner.RequestDownload, but skips a node that cannot use the version.
+func (s *Stager) RequestDownload(now time.Time, node string, pin gang.Pin) bool {
+	return s.Lacks(node, pin) == "" && s.tree.RequestDownload(now, node, pin.Digest, pin.Bytes)
 }
 
 // launchesOn reports whether a gang that uses the version is launching on the node. That protects the version from
@@ -171,16 +171,16 @@ func (s *Stager) readyChanged(node, digest string, ready bool) {
 	}
 }
 
-// Events returns the changes to node sets since the last call. The caller must apply them to the engine before it
+// TakeEvents returns the changes to node sets since the last call. The caller must apply them to the engine before it
 // next schedules.
-func (s *Stager) Events() []scheduler.Event {
+func (s *Stager) TakeEvents() []scheduler.Event {
 	events := s.events
 	s.events = nil
 	return events
 }
 
-// Report applies the state of a node's cache. The engine must know the node.
-func (s *Stager) Report(now time.Time, id string, report weights.Report) {
+// ApplyReport applies the state of a node's cache. The engine must know the node.
+func (s *Stager) ApplyReport(now time.Time, id string, report weights.Report) {
 	n := s.engine.Cluster().Node(id)
 	if n == nil {
 		return
@@ -188,7 +188,7 @@ func (s *Stager) Report(now time.Time, id string, report weights.Report) {
 	if _, known := s.tree.Capacity(id); !known && len(report.Copies) == 0 && !s.lastSurvey.IsZero() && len(s.versions) > 0 {
 		s.joined = append(s.joined, id)
 	}
-	s.tree.Report(now, tree.Node{ID: id, Name: n.Name, Domains: n.Domains}, report)
+	s.tree.ApplyReport(now, tree.Node{ID: id, Name: n.Name, Domains: n.Domains}, report)
 }
 
 // Failure is a pending gang that can never get its weights.

@@ -46,7 +46,7 @@ func newFixture(t *testing.T, capacity int64, nodes ...string) *fixture {
 
 func (f *fixture) step(events ...scheduler.Event) {
 	f.now = f.now.Add(time.Second)
-	decisions, err := f.engine.Apply(scheduler.Together(append(f.stager.Events(), events...)), f.now)
+	decisions, err := f.engine.Apply(scheduler.Together(append(f.stager.TakeEvents(), events...)), f.now)
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -74,7 +74,7 @@ func (f *fixture) report(id string, copies ...weights.Copy) {
 			}
 		}
 	}
-	f.stager.Report(f.now, id, weights.Report{Address: id, CapacityBytes: f.capacity, Copies: copies})
+	f.stager.ApplyReport(f.now, id, weights.Report{Address: id, CapacityBytes: f.capacity, Copies: copies})
 	f.step()
 }
 

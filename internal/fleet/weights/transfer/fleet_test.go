@@ -58,7 +58,7 @@ func (f *fleet) start(id, dir string) (stop func()) {
 	f.Cleanup(running.Wait)
 	<-n.Changed()
 	f.nodes[id] = n
-	f.planner.Report(time.Now(), tree.Node{ID: id, Name: id}, *n.Report())
+	f.planner.ApplyReport(time.Now(), tree.Node{ID: id, Name: id}, *n.Report())
 	return func() { cancel(); running.Wait() }
 }
 
@@ -93,20 +93,20 @@ func (f *fleet) runUntil(digest string, done func(weights.NodeStatus) bool) {
 		for id, n := range f.nodes {
 			select {
 			case <-n.Changed():
-				f.planner.Report(time.Now(), tree.Node{ID: id, Name: id}, *n.Report())
+				f.planner.ApplyReport(time.Now(), tree.Node{ID: id, Name: id}, *n.Report())
 			default:
 			}
 		}
 		for _, d := range f.planner.Plan(time.Now()) {
 			d.Order.BlobURL = f.blobURL
-			f.nodes[d.Node].Order(d.Order)
+			f.nodes[d.Node].SetOrder(d.Order)
 		}
 	}
 }
 
 func (f *fleet) requestDownloads(digest string, nodes ...string) {
 	for _, id := range nodes {
-		f.planner.Want(time.Now(), id, digest, 0)
+		f.planner.RequestDownload(time.Now(), id, digest, 0)
 	}
 }
 

@@ -54,7 +54,7 @@ type Config struct {
 }
 
 // Node runs a node's downloads and its peer server. It creates no directory and opens no port until it needs them.
-// Report, Changed and Order never wait for the disk, so they are safe to call between heartbeats.
+// Report, Changed and SetOrder never wait for the disk, so they are safe to call between heartbeats.
 type Node struct {
 	cfg                Config
 	secret             string
@@ -90,8 +90,8 @@ func (n *Node) Report() *weights.Report { return n.report.Load() }
 // Changed returns a channel that is signaled when there is a new Report.
 func (n *Node) Changed() <-chan struct{} { return n.changed }
 
-// Order replaces the node's order.
-func (n *Node) Order(o weights.Order) {
+// SetOrder replaces the node's order.
+func (n *Node) SetOrder(o weights.Order) {
 	n.order.Store(&o)
 	n.wake()
 }
@@ -248,7 +248,7 @@ func (n *Node) openCache(serve bool) (_ *cache.Cache, err error) {
 			return nil, err
 		}
 		if n.cfg.Reserve != nil {
-			n.cache.LeaveFree(n.cfg.Reserve)
+			n.cache.SetFreeSpaceReserve(n.cfg.Reserve)
 		}
 	}
 	if serve {

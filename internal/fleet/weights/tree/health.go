@@ -169,7 +169,7 @@ func (p *Planner) handlePeerFailure(now time.Time, r *replica, f weights.Fault) 
 	r.fault = weights.Fault{Code: f.Code, Message: fmt.Sprintf("replaced peer %s: %s", peer.host.Name, f.Message)}
 	if f.Code == weights.SourceCorrupt {
 		peer.bannedUntil = now.Add(corruptBan)
-		p.Suspect(now, peer.host.ID, r.version.digest)
+		p.RequestReverify(now, peer.host.ID, r.version.digest)
 	} else if !now.Before(peer.bannedUntil) {
 		peer.bannedUntil = now.Add(unavailableBan)
 	}

@@ -76,9 +76,9 @@ func New(s weights.Settings, hooks Hooks) *Planner {
 	}
 }
 
-// Want starts a download unless the node has the version, is downloading it, or failed within RetryAfter. It reports
+// RequestDownload starts a download unless the node has the version, is downloading it, or failed within RetryAfter. It reports
 // whether it started one. A download runs until it completes or fails.
-func (p *Planner) Want(now time.Time, node, digest string, bytes int64) bool {
+func (p *Planner) RequestDownload(now time.Time, node, digest string, bytes int64) bool {
 	h := p.hosts[node]
 	if h == nil {
 		return false
@@ -96,8 +96,8 @@ func (p *Planner) Want(now time.Time, node, digest string, bytes int64) bool {
 	return true
 }
 
-// Suspect makes a node hash its copy again and repair it. Until then the copy is not ready.
-func (p *Planner) Suspect(now time.Time, node, digest string) {
+// RequestReverify makes a node hash its copy again and repair it. Until then the copy is not ready.
+func (p *Planner) RequestReverify(now time.Time, node, digest string) {
 	r := p.replica(node, digest)
 	if r == nil || r.state == weights.Failed || r.verify != 0 {
 		return

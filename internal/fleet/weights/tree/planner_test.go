@@ -41,7 +41,7 @@ func newFleet(t *testing.T, s weights.Settings, digests ...string) *fleet {
 	for _, digest := range digests {
 		f.versions[digest] = f.network.AddVersion(digest, modelBytes)
 		for i := range fleetSize {
-			f.planner.Want(f.clock(), nodeName(i), digest, modelBytes)
+			f.planner.RequestDownload(f.clock(), nodeName(i), digest, modelBytes)
 		}
 	}
 	return f
@@ -57,7 +57,7 @@ func (f *fleet) clock() time.Time { return time.Unix(0, 0).Add(f.now) }
 func (f *fleet) run(d time.Duration) {
 	for end := f.now + d; f.now < end; f.now += network.Tick {
 		f.network.Step(f.now, func(id string, r weights.Report) {
-			f.planner.Report(f.clock(), tree.Node{ID: id, Name: id, Domains: []string{leafOf(id)}}, r)
+			f.planner.ApplyReport(f.clock(), tree.Node{ID: id, Name: id, Domains: []string{leafOf(id)}}, r)
 		})
 		for _, o := range f.planner.Plan(f.clock()) {
 			f.network.Order(o.Node, o.Order)

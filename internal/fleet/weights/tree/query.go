@@ -35,7 +35,7 @@ func (p *Planner) Capacity(node string) (bytes int64, known bool) {
 	return 0, false
 }
 
-// State returns the state and progress of a version on a node. The state is empty if Want
+// State returns the state and progress of a version on a node. The state is empty if RequestDownload
 // would start a download.
 func (p *Planner) State(now time.Time, node, digest string) (s weights.State, bytes int64) {
 	if r := p.replica(node, digest); r != nil && !r.mayRetry(now) {

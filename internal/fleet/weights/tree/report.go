@@ -16,8 +16,8 @@ const (
 	minMeasuredBytes = 64 << 20
 )
 
-// Report applies the state of a node. Nodes report every change of state immediately, and progress every second.
-func (p *Planner) Report(now time.Time, n Node, report weights.Report) {
+// ApplyReport applies the state of a node. Nodes report every change of state immediately, and progress every second.
+func (p *Planner) ApplyReport(now time.Time, n Node, report weights.Report) {
 	p.advanceSerial(now)
 	h := p.hosts[n.ID]
 	if h == nil || h.report.Secret != report.Secret {

@@ -90,7 +90,7 @@ func newPoolValue(e *state.Engine, pool cluster.Pool) *poolValue {
 	v := &poolValue{pool: pool, load: e.Models.Load(gang.LoadKeyOfLaneKey(pool.Model)), Need: e.Pools.Need(pool), aboveMinimum: e.Pools.AboveMinimum(pool)}
 	v.surplus = e.Pools.SurplusFor(pool) > lastingSurplus*v.load
 	if e.Cluster.HasParking() {
-		v.wake = e.Models.Wake(gang.LoadKeyOfLaneKey(pool.Model))
+		v.wake = e.Models.WakeTime(gang.LoadKeyOfLaneKey(pool.Model))
 		v.copyCost = e.Pools.CopyNeed(pool) * (v.load - v.wake).Seconds()
 	}
 	for v.spareFor < len(e.Tiers) && e.Pools.CanSpareLane(pool, v.spareFor) {

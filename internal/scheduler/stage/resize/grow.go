@@ -48,7 +48,7 @@ func Grow(p *order.Pass, tiers []*state.Tier) {
 // sizes up to the preferred one. It returns nil if the run ends soonest where it is.
 func largerPlacement(p *order.Pass, r *state.Run) (best *placement.Result) {
 	e := p.Engine
-	pending := r.Requeued(p.Engine.Now)
+	pending := r.AsRequeued(p.Engine.Now)
 	save := r.Spec.Checkpoint.Cost + r.UploadTime
 	timing := pending.Timing(e.Now)
 	lanes := place.BackfillEvictionRules(e, r.Tier, r.Shape)

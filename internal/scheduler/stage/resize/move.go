@@ -17,7 +17,7 @@ import (
 // given speed or faster, and spans no wider topology domain. The caller must have released the run's GPUs in a
 // cluster trial.
 func Destination(e *state.Engine, r *state.Run, speed float64) (best *placement.Result) {
-	pending := r.Requeued(e.Now)
+	pending := r.AsRequeued(e.Now)
 	at := slices.IndexFunc(pending.Sizes, func(size placement.Size) bool { return size.GPUs() == r.Size.GPUs() })
 	if at < 0 || r.HeldSeats < len(r.Seats) {
 		return nil

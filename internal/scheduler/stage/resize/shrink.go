@@ -24,7 +24,7 @@ func Shrink(p *order.Pass, v *state.Run, need gang.Need, taken []reservation.Hol
 		if members == nil {
 			continue
 		}
-		end := e.Now.Add(time.Duration(float64(v.Estimate-v.Progress(e.Now)) * size.Slower)).UnixNano()
+		end := e.Now.Add(time.Duration(float64(v.Estimate-v.CompletedRunTime(e.Now)) * size.Slower)).UnixNano()
 		if holds := e.Calendar.HoldsOf(members); !reservation.HitsWindow(holds, end) && reservation.Satisfies(size.Request, holds, v.GPU) {
 			best = &placement.Result{Members: members, Size: size, GPU: v.GPU, End: end}
 		}

@@ -83,7 +83,7 @@ func (c *collection) scanBusy() (busy string, err error) {
 	if err != nil {
 		return "", err
 	}
-	return c.node.Busy(now, isOpen), c.node.CheckShared()
+	return c.node.BusyReason(now, isOpen), c.node.CheckShared()
 }
 
 // awaitNextScan reports the status if it has changed, and waits until the next scan is due. released is true if the
@@ -137,7 +137,7 @@ func (c *collection) signal(ctx context.Context) error {
 		}
 	}
 	return c.request.send(func(workers [][]process.Ref) {
-		c.node.Request(time.Now(), func(dir *savedir.Dir) (count int) {
+		c.node.MarkRequested(time.Now(), func(dir *savedir.Dir) (count int) {
 			for _, local := range c.ranksOf(dir) {
 				count += len(workers[local])
 			}

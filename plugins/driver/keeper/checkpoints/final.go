@@ -12,7 +12,7 @@ import (
 )
 
 // OutputDirs returns the checkpoint directories, the ranks' temporary directories beside them, and their parents, in
-// which a program may create names such as $GANGD_CHECKPOINT_DIR.zip. The locations are valid after ReturnHome or
+// which a program may create names such as $GANGD_CHECKPOINT_DIR.zip. The locations are valid after MoveDirsToTaskDir or
 // Purge.
 func (d *Dirs) OutputDirs() []taskdir.OutputDir {
 	if d.member.Settings.SharedDir != "" {
@@ -38,8 +38,8 @@ func (d *Dirs) OutputDirs() []taskdir.OutputDir {
 	return dirs
 }
 
-// ReturnHome ends the tracking of the run's directories, and moves them back into the task directory. The ranks must have ended.
-func (u *Uploader) ReturnHome() error {
+// MoveDirsToTaskDir ends the tracking of the run's directories, and moves them back into the task directory. The ranks must have ended.
+func (u *Uploader) MoveDirsToTaskDir() error {
 	d := u.dirs.Load()
 	if d == nil {
 		return nil
@@ -50,7 +50,7 @@ func (u *Uploader) ReturnHome() error {
 	return d.releasePaths()
 }
 
-// PlanFinal lists the member's part of the final checkpoint. It must be called after ReturnHome, once the ranks have
+// PlanFinal lists the member's part of the final checkpoint. It must be called after MoveDirsToTaskDir, once the ranks have
 // succeeded and their processes are gone. It returns nil if the directories are empty, and an error if they cannot be
 // stored as a checkpoint.
 func (u *Uploader) PlanFinal() (*checkpoint.PartPlan, error) {

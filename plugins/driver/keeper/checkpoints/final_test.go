@@ -103,7 +103,7 @@ func (g *finishingGang) upload(step int) (commit func()) {
 // storeParts stores each member's part of the final checkpoint, and returns the members that had a part.
 func (g *finishingGang) storeParts() (members []int) {
 	for member, u := range g.members {
-		g.must(u.ReturnHome())
+		g.must(u.MoveDirsToTaskDir())
 		plan, err := u.PlanFinal()
 		g.must(err)
 		if plan == nil {

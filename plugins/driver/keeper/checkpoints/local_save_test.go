@@ -30,9 +30,9 @@ import (
 
 var savedPoint = checkpoint.Point{Gang: "train-00000000", Attempt: 1, Step: 1}
 
-// preemptedGang is a test gang whose members have one rank each. Each member has a separate node, whose uploads the
+// localSaveGang is a test gang whose members have one rank each. Each member has a separate node, whose uploads the
 // test performs.
-type preemptedGang struct {
+type localSaveGang struct {
 	*testing.T
 	storeDir string
 	store    *blob.Store
@@ -47,8 +47,8 @@ type testMember struct {
 	dir     string // GANGD_CHECKPOINT_DIR
 }
 
-func newPreemptedGang(t *testing.T, members int, layout gang.CheckpointLayout) *preemptedGang {
-	g := &preemptedGang{T: t, storeDir: t.TempDir(), options: gang.CheckpointOptions{Layout: string(layout)}}
+func newLocalSaveGang(t *testing.T, members int, layout gang.CheckpointLayout) *localSaveGang {
+	g := &localSaveGang{T: t, storeDir: t.TempDir(), options: gang.CheckpointOptions{Layout: string(layout)}}
 	var err error
 	g.store, err = blob.Open(t.Context(), "file://"+g.storeDir)
 	g.must(err)
@@ -59,7 +59,7 @@ func newPreemptedGang(t *testing.T, members int, layout gang.CheckpointLayout) *
 	return g
 }
 
-func (g *preemptedGang) must(errs ...error) {
+func (g *localSaveGang) must(errs ...error) {
 	g.Helper()
 	if err := errors.Join(errs...); err != nil {
 		g.Fatal(err)
@@ -67,7 +67,7 @@ func (g *preemptedGang) must(errs ...error) {
 }
 
 // start begins an attempt of a member. Later attempts resume from savedPoint.
-func (g *preemptedGang) start(member, attempt int) (*testMember, error) {
+func (g *localSaveGang) start(member, attempt int) (*testMember, error) {
 	alloc := filepath.Join(g.nodes[member], "alloc", fmt.Sprint(attempt))
 	c := lane.Config{AllocDir: allocdir.Dir(alloc), TaskDir: filepath.Join(alloc, "task"), GPUs: make([]lane.GPU, 1), Protocol: "none"}
 	c.Node.StateDir = filepath.Join(g.nodes[member], "state")
@@ -80,7 +80,7 @@ func (g *preemptedGang) start(member, attempt int) (*testMember, error) {
 		run.Resume = savedPoint.Key()
 	}
 	task := taskdir.Dir{Path: c.TaskDir}
-	restored, err := Restore(g.Context(), c, task, machine.Dispatch{Run: run}, spool.Copies{Alloc: c.AllocDir})
+	restored, err := Restore(g.Context(), c, task, machine.Dispatch{Run: run}, spool.CheckpointCopies{Alloc: c.AllocDir})
 	if err != nil {
 		return nil, err
 	}
@@ -96,14 +96,14 @@ func (g *preemptedGang) start(member, attempt int) (*testMember, error) {
 	return m, nil
 }
 
-func (g *preemptedGang) mustStart(member, attempt int) *testMember {
+func (g *localSaveGang) mustStart(member, attempt int) *testMember {
 	g.Helper()
 	m, err := g.start(member, attempt)
 	g.must(err)
 	return m
 }
 
-func (g *preemptedGang) run(m *testMember, script string) {
+func (g *localSaveGang) run(m *testMember, script string) {
 	g.Helper()
 	program := exec.Command("sh", "-ec", script)
 	program.Dir = m.dir
@@ -112,30 +112,30 @@ func (g *preemptedGang) run(m *testMember, script string) {
 
 // preempt runs a member's first attempt. The program runs the script save, the keeper saves locally, and the program
 // then runs the script afterwards before it is stopped.
-func (g *preemptedGang) preempt(member int, save, afterwards string) {
+func (g *localSaveGang) preempt(member int, saveScript, laterScript string) {
 	g.Helper()
 	m := g.mustStart(member, 1)
-	g.run(m, save)
+	g.run(m, saveScript)
 	dirs := m.dirs.Load()
 	_, err := dirs.scan(time.Now())
 	g.must(err)
 	c := &collection{Collect: machine.Collect{Run: dirs.member.run, Step: savedPoint.Step}, Dirs: dirs, released: machine.Release{Local: true}}
 	g.must(c.upload(g.Context(), make([]*linkpb.Shard, 1)))
-	g.run(m, afterwards)
+	g.run(m, laterScript)
 	g.stop(m)
 	set := g.localSave(member)
 	g.must(set.Save.Plan.PutPlan(g.Context(), g.store, savedPoint, member))
 }
 
-func (g *preemptedGang) stop(m *testMember) {
+func (g *localSaveGang) stop(m *testMember) {
 	g.Helper()
-	g.must(m.ReturnHome(), m.PrepareForResume())
+	g.must(m.MoveDirsToTaskDir(), m.PrepareForResume())
 	_, err := spool.KeepUnfinished(m.Lane.AllocDir, m.laneDir, true)
 	g.must(err)
 }
 
 // localSave returns the local save in the spool of a member's node.
-func (g *preemptedGang) localSave(member int) *localsave.Set {
+func (g *localSaveGang) localSave(member int) *localsave.Set {
 	g.Helper()
 	dirs, _ := filepath.Glob(filepath.Join(spool.Dir(filepath.Join(g.nodes[member], "state")), "*.saved"))
 	if len(dirs) != 1 {
@@ -146,8 +146,8 @@ func (g *preemptedGang) localSave(member int) *localsave.Set {
 	return set
 }
 
-// drain runs the nodes' uploaders until their spools are empty, and then commits as the leader does.
-func (g *preemptedGang) drain() error {
+// uploadAndCommit runs the nodes' uploaders until their spools are empty, and then commits as the leader does.
+func (g *localSaveGang) uploadAndCommit() error {
 	for _, node := range g.nodes {
 		ctx, stop := context.WithCancel(g.Context())
 		u := &spool.Uploader{StateDir: filepath.Join(node, "state"), OutageTimeout: time.Second, Log: hclog.NewNullLogger()}
@@ -168,7 +168,7 @@ func (g *preemptedGang) drain() error {
 }
 
 // requireFiles checks the files in a member's checkpoint directory. files lists them as NAME=CONTENT, separated by spaces.
-func (g *preemptedGang) requireFiles(m *testMember, files string) {
+func (g *localSaveGang) requireFiles(m *testMember, files string) {
 	g.Helper()
 	want, got := make(map[string]string), make(map[string]string)
 	for file := range strings.FieldsSeq(files) {
@@ -187,14 +187,14 @@ func (g *preemptedGang) requireFiles(m *testMember, files string) {
 	}
 }
 
-func (g *preemptedGang) requireResumable(want bool) {
+func (g *localSaveGang) requireResumable(want bool) {
 	g.Helper()
 	if got, err := g.localSave(0).Save.IsResumable(g.Context(), g.store); got != want || err != nil {
 		g.Errorf("IsResumable before the upload = %t, %v; want the opposite and no error", got, err)
 	}
 }
 
-func (g *preemptedGang) moveToNewNodes() {
+func (g *localSaveGang) moveToNewNodes() {
 	for member := range g.nodes {
 		g.nodes[member] = g.TempDir()
 	}
@@ -211,11 +211,11 @@ func TestLocalSave_ExcludesLaterWrites(t *testing.T) {
 	} {
 		t.Run(afterwards, func(t *testing.T) {
 			const files = "model=1 optimizer=1 train.log=a latest=1"
-			g := newPreemptedGang(t, 1, gang.LayoutMerged)
+			g := newLocalSaveGang(t, 1, gang.LayoutMerged)
 			g.preempt(0, save, afterwards)
 			g.requireResumable(true)
 			g.requireFiles(g.mustStart(0, 2), files)
-			g.must(g.drain())
+			g.must(g.uploadAndCommit())
 			g.moveToNewNodes()
 			g.requireFiles(g.mustStart(0, 3), files)
 		})
@@ -224,10 +224,10 @@ func TestLocalSave_ExcludesLaterWrites(t *testing.T) {
 
 func TestLocalSave_IsResumableUnlessAMemberNeedsTheFilesOfAnother(t *testing.T) {
 	for name, c := range map[string]struct {
-		layout     gang.CheckpointLayout
-		saves      [2]string
-		resumable  bool
-		secondGets string
+		layout           gang.CheckpointLayout
+		saves            [2]string
+		resumable        bool
+		wantMember1Files string
 	}{
 		"independent shards":           {gang.LayoutPerRank, [2]string{"printf 0 >state", "printf 1 >state"}, true, "state=1"},
 		"each rank saves its own file": {gang.LayoutAuto, [2]string{"printf 0 >rng-0", "printf 1 >rng-1"}, true, "rng-1=1"},
@@ -235,40 +235,40 @@ func TestLocalSave_IsResumableUnlessAMemberNeedsTheFilesOfAnother(t *testing.T) 
 		"only rank 0 saves":            {gang.LayoutMerged, [2]string{"printf 0 >model", "true"}, false, "model=0"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			g := newPreemptedGang(t, 2, c.layout)
+			g := newLocalSaveGang(t, 2, c.layout)
 			for member, save := range c.saves {
 				g.preempt(member, save, "true")
 			}
 			g.requireResumable(c.resumable)
 			if m, err := g.start(1, 2); c.resumable {
 				g.must(err)
-				g.requireFiles(m, c.secondGets)
+				g.requireFiles(m, c.wantMember1Files)
 			} else if !errors.Is(err, checkpoint.ErrUnusable) {
 				t.Errorf("restore before the upload: got %v, want ErrUnusable", err)
 			}
-			g.must(g.drain())
-			g.requireFiles(g.mustStart(1, 3), c.secondGets)
+			g.must(g.uploadAndCommit())
+			g.requireFiles(g.mustStart(1, 3), c.wantMember1Files)
 		})
 	}
 }
 
 func TestLocalSave_ExcludesWritesOfTheResumedProgram(t *testing.T) {
-	g := newPreemptedGang(t, 1, gang.LayoutMerged)
+	g := newLocalSaveGang(t, 1, gang.LayoutMerged)
 	g.preempt(0, "printf 1 >model; printf a >train.log", "true")
 	guard := localsave.GuardSave(g.localSave(0).Dir)
 	resumed := g.mustStart(0, 2)
 	g.run(resumed, "printf 2 >model; printf b >>train.log")
 	guard.Close()
 	g.requireFiles(resumed, "model=2 train.log=ab")
-	g.must(g.drain())
+	g.must(g.uploadAndCommit())
 	g.moveToNewNodes()
 	g.requireFiles(g.mustStart(0, 3), "model=1 train.log=a")
 }
 
-func TestRestore_GivesAFileToOnlyOneOfTheGangsThatResumeFromIt(t *testing.T) {
-	g := newPreemptedGang(t, 1, gang.LayoutMerged)
+func TestRestore_ConcurrentGangsDoNotShareAFile(t *testing.T) {
+	g := newLocalSaveGang(t, 1, gang.LayoutMerged)
 	g.preempt(0, "printf 1 >model", "true")
-	g.must(g.drain())
+	g.must(g.uploadAndCommit())
 	members := make([]*testMember, 4)
 	var starts sync.WaitGroup
 	for i := range members {
@@ -282,18 +282,18 @@ func TestRestore_GivesAFileToOnlyOneOfTheGangsThatResumeFromIt(t *testing.T) {
 }
 
 func TestLocalSave_IsLostAsAWholeIfItIsOverwrittenWithoutAGuard(t *testing.T) {
-	g := newPreemptedGang(t, 1, gang.LayoutMerged)
+	g := newLocalSaveGang(t, 1, gang.LayoutMerged)
 	g.preempt(0, "printf 1 >model; printf 1 >optimizer; touch -d @1 model", "true")
 	g.run(g.mustStart(0, 2), "printf 2 >model")
-	if err := g.drain(); !errors.Is(err, checkpoint.ErrLost) {
+	if err := g.uploadAndCommit(); !errors.Is(err, checkpoint.ErrLost) {
 		t.Errorf("the commit returned %v, want ErrLost", err)
 	}
 }
 
 func TestRestore_DownloadsOnlyWhatTheNodeLacks(t *testing.T) {
-	g := newPreemptedGang(t, 1, gang.LayoutMerged)
+	g := newLocalSaveGang(t, 1, gang.LayoutMerged)
 	g.preempt(0, "printf 1 >kept; printf 1 >twin; printf 2 >changed; touch -d @1 changed", "true")
-	g.must(g.drain())
+	g.must(g.uploadAndCommit())
 	g.moveToNewNodes()
 	crashing := g.mustStart(0, 2)
 	g.run(crashing, "printf 3 >changed")

@@ -26,7 +26,7 @@ func (u *Uploader) Pause(flushed <-chan struct{}) {
 			d.flock(syscall.LOCK_SH)
 		case <-resumed:
 		}
-		d.node.Skip(time.Since(began))
+		d.node.SkipFrozenPeriod(time.Since(began))
 	}()
 }
 

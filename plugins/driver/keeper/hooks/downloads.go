@@ -78,7 +78,7 @@ func (h *Downloads) start(ctx context.Context, a machine.Dispatch, task taskdir.
 		if previous != nil {
 			h.discard(previous, task)
 		}
-		dl.restored, dl.err = checkpoints.Restore(ctx, h.Lane, task, a, spool.Copies{Alloc: h.Lane.AllocDir})
+		dl.restored, dl.err = checkpoints.Restore(ctx, h.Lane, task, a, spool.CheckpointCopies{Alloc: h.Lane.AllocDir})
 		if dl.err == nil && len(a.Run.GetPipeline()) > 0 {
 			dl.err = json.Unmarshal(a.Run.GetPipeline(), &dl.pipeline)
 		}

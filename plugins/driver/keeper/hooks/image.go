@@ -47,7 +47,7 @@ func (h Image) PrepareLane(ctx context.Context, a machine.Prepare, d *launch.Lan
 		return fmt.Errorf("%w: the template had no image when the gang was accepted: submit it again", machine.ErrInput)
 	}
 	c := container.Config{
-		Dir: d.Lane.AllocDir.Containers(), Host: d.Task.User, Log: d.Log, SubordinateIDs: gang.FirstSubordinateID,
+		Dir: d.Lane.AllocDir.ContainersDir(), Host: d.Task.User, Log: d.Log, SubordinateIDs: gang.FirstSubordinateID,
 		HostUser: true, Name: cmp.Or(d.IsolationEnv["USER"], d.Lane.Env["USER"]), Home: d.Task.Join("local"),
 	}
 	config, err := readImage(d.ImageFiles, &c)

@@ -38,7 +38,7 @@ func (c *checkpointer) saveBySignal(r *run, order *linkpb.Save) {
 		r.signals.Begin(order, term)
 		r.saves.collect(collectAction(r, order))
 	case savesignal.Release:
-		r.signals.Settle(c.clock.Now())
+		r.signals.MarkSaveWritten(c.clock.Now())
 		c.out.do(Release{Version: order.GetVersion(), Local: order.GetLocal(), Model: c.readiness.modelDigest()})
 	case savesignal.Repeat:
 		r.saves.repeatResponse()
@@ -83,7 +83,7 @@ func (c *checkpointer) saveObserved(e SaveObserved) {
 		return
 	}
 	if !e.Signalled {
-		r.signals.NotSent()
+		r.signals.MarkNotSent()
 	}
 	observed := &linkpb.SaveStatus{
 		Gang:       e.Attempt.Gang,
@@ -124,7 +124,7 @@ func (c *checkpointer) handleUploaded(e Uploaded) {
 // recordShard reports the save once the shards of all ranks are durable, or one has failed.
 func (c *checkpointer) recordShard(r *run, e Uploaded) {
 	if e.Unsignalled {
-		r.signals.NotSent()
+		r.signals.MarkNotSent()
 	}
 	if e.Err != nil && r.hasAllResults() { // the keeper cancelled the upload when the ranks finished
 		r.saves.miss()

@@ -157,7 +157,7 @@ func (h *faultHandler) respondsToSignal(r *run, e Exited) bool {
 // interrupt handles an exit in response to a checkpoint signal. The save continues.
 func (h *faultHandler) interrupt(r *run, e Exited, description string) {
 	message := fmt.Sprintf("rank %d %s after a checkpoint signal", r.globalRank(e.Local), description)
-	signal, mustReport := r.signals.Interrupt(e.Exit)
+	signal, mustReport := r.signals.RecordSignalExit(e.Exit)
 	if !mustReport {
 		return
 	}

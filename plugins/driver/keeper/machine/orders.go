@@ -12,7 +12,7 @@ func (m *Machine) handleOrder(order *linkpb.KeeperOrder) {
 	term := link.TermOf(order.GetFence())
 	switch o := order.Order.(type) {
 	case *linkpb.KeeperOrder_Leader:
-		m.contact.LeaderChanged(int(o.Leader.GetProtocol()))
+		m.contact.HandleLeaderChange(int(o.Leader.GetProtocol()))
 		return
 	case *linkpb.KeeperOrder_Lease: // any agent may renew the lease, regardless of its term
 		m.watchdog.renew(o.Lease.GetLeaseMillis(), term)
@@ -23,7 +23,7 @@ func (m *Machine) handleOrder(order *linkpb.KeeperOrder) {
 		m.out.refuse(order, fmt.Sprintf("stale command from term %v; the latest term is %v", term, m.contact.Term()))
 		return
 	}
-	isNewTerm := m.contact.Adopt(term)
+	isNewTerm := m.contact.AdoptTerm(term)
 	if r := m.status.current(); r != nil && isNewTerm {
 		r.saves.releaseHold()
 	}
@@ -40,7 +40,7 @@ func (m *Machine) execute(order *linkpb.KeeperOrder) {
 			m.route(e)
 		}
 	case *linkpb.KeeperOrder_NotAdmitted:
-		m.contact.Refused()
+		m.contact.MarkRefused()
 		m.admitter.handleRefused(o.NotAdmitted.GetReason())
 	case *linkpb.KeeperOrder_Prefetch:
 		m.transfers.prefetch(o.Prefetch)

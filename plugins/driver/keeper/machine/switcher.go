@@ -40,17 +40,17 @@ func (s *switcher) consume(e Event) bool {
 	}
 	switch e := e.(type) {
 	case ModelOpened:
-		models.Opened(e.ID, modelset.Files{Dir: e.Dir, SharedDir: e.SharedDir, Bytes: e.FileBytes}, e.Err)
+		models.HandleOpened(e.ID, modelset.Files{Dir: e.Dir, SharedDir: e.SharedDir, Bytes: e.FileBytes}, e.Err)
 	case ModelMeasured:
-		models.Measured(e.ID, e.SharedBytes, e.Err)
+		models.HandleMeasured(e.ID, e.SharedBytes, e.Err)
 	case ModelClosed:
-		models.Closed(e.ID)
+		models.HandleClosed(e.ID)
 	case ModelDiscarded:
 		if !models.Discard(e.ID) {
 			s.faults.pinDiscarded(e.Err)
 		}
 	case MemorySampled:
-		models.Sampled(e.HeadroomBytes)
+		models.HandleMemorySample(e.HeadroomBytes)
 	default:
 		return false
 	}
@@ -70,11 +70,11 @@ func (s *switcher) consumeMessage(local int, message runner.Message) bool {
 	}
 	switch msg := message.(type) {
 	case runner.Loaded:
-		models.Loaded(local, msg)
+		models.HandleLoaded(local, msg)
 	case runner.ModelError:
-		models.Failed(local, msg)
+		models.HandleFailure(local, msg)
 	case runner.Evicted:
-		models.Evicted(local, msg.ID)
+		models.HandleEvicted(local, msg.ID)
 	case runner.Ready:
 		s.rankWoke(local, msg)
 	default:
@@ -105,7 +105,7 @@ func (s *switcher) rankWoke(local int, msg runner.Ready) {
 	}
 	s.readiness.setReadyRanks(responded)
 	if s.loader.acceptReady(local, msg) {
-		models.Woke(local, msg.ID)
+		models.HandleWoke(local, msg.ID)
 	}
 }
 

@@ -37,7 +37,7 @@ func (w *watchdog) handleAdmitted(a *linkpb.Admitted) (postponed []Event) {
 	if r != nil && !w.contact.Confirmed() {
 		r.worker.restartWait(w.clock.Now()) // member 0 may also have to reconnect
 	}
-	w.contact.Admitted()
+	w.contact.MarkAdmitted()
 	w.renew(a.GetLeaseMillis(), w.contact.Term())
 
 	if w.status.isPaused() && a.GetResume() {

@@ -36,16 +36,16 @@ func (c *Contact) Confirmed() bool { return c.confirmed }
 // IsStale reports whether an order of a term must be refused.
 func (c *Contact) IsStale(term gang.Sealed) bool { return term.Before(c.term.Fence) }
 
-// Adopt records the term of an order that is not stale, and reports whether the term is new.
-func (c *Contact) Adopt(term gang.Sealed) bool {
+// AdoptTerm records the term of an order that is not stale, and reports whether the term is new.
+func (c *Contact) AdoptTerm(term gang.Sealed) bool {
 	isNew := c.term.Before(term.Fence)
 	c.term = term
 	return isNew
 }
 
-// LeaderChanged records a new stream or a change of leader. It does not adopt the term, which may belong to another
+// HandleLeaderChange records a new stream or a change of leader. It does not adopt the term, which may belong to another
 // installation.
-func (c *Contact) LeaderChanged(protocol int) {
+func (c *Contact) HandleLeaderChange(protocol int) {
 	c.confirmed = false
 	c.protocol = protocol
 }
@@ -55,11 +55,11 @@ func (c *Contact) LeaderIgnoresUploads() bool {
 	return c.protocol != 0 && c.protocol < gang.DeliveryProtocol
 }
 
-// Admitted records the leader's admission. It does not renew the lease.
-func (c *Contact) Admitted() { c.confirmed = true }
+// MarkAdmitted records the leader's admission. It does not renew the lease.
+func (c *Contact) MarkAdmitted() { c.confirmed = true }
 
-// Refused records the leader's refusal to admit the lane, which ends the write window immediately.
-func (c *Contact) Refused() {
+// MarkRefused records the leader's refusal to admit the lane, which ends the write window immediately.
+func (c *Contact) MarkRefused() {
 	c.confirmed = false
 	c.leaderRenewedAt = time.Time{}
 }

@@ -1,8 +1,8 @@
 package modelset
 
-// Sampled records how much more memory the lane can safely use. If that is negative, it evicts models before the
+// HandleMemorySample records how much more memory the lane can safely use. If that is negative, it evicts models before the
 // kernel has to kill a rank.
-func (s *Set) Sampled(headroomBytes int64) {
+func (s *Set) HandleMemorySample(headroomBytes int64) {
 	s.models.setHeadroom(headroomBytes)
 	if headroomBytes >= 0 {
 		return

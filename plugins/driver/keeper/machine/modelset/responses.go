@@ -24,8 +24,8 @@ func (f Failure) String() string {
 	return fmt.Sprintf("rank %d failed (%s): %s", f.Local, f.Class, f.Message)
 }
 
-// Opened records the result of Actions.Open.
-func (s *Set) Opened(id int, files Files, err error) {
+// HandleOpened records the result of Actions.Open.
+func (s *Set) HandleOpened(id int, files Files, err error) {
 	m := s.models.findInState(id, opening)
 	if m == nil {
 		return
@@ -37,8 +37,8 @@ func (s *Set) Opened(id int, files Files, err error) {
 	}
 }
 
-// Loaded records a rank's response to runner.Load.
-func (s *Set) Loaded(local int, msg runner.Loaded) {
+// HandleLoaded records a rank's response to runner.Load.
+func (s *Set) HandleLoaded(local int, msg runner.Loaded) {
 	m := s.models.findInState(msg.ID, loading)
 	if m == nil || m.responded[local] {
 		return
@@ -52,8 +52,8 @@ func (s *Set) Loaded(local int, msg runner.Loaded) {
 	}
 }
 
-// Measured records the result of Actions.Measure.
-func (s *Set) Measured(id int, sharedBytes int64, err error) {
+// HandleMeasured records the result of Actions.Measure.
+func (s *Set) HandleMeasured(id int, sharedBytes int64, err error) {
 	m := s.models.findInState(id, measuring)
 	if m == nil {
 		return
@@ -87,16 +87,16 @@ func (s *Set) Waking(id int) (responded []bool, ok bool) {
 	return slices.Clone(m.responded), true
 }
 
-// Woke records a rank's response to runner.Wake.
-func (s *Set) Woke(local, id int) {
+// HandleWoke records a rank's response to runner.Wake.
+func (s *Set) HandleWoke(local, id int) {
 	m := s.models.findInState(id, waking)
 	if m != nil && m.recordResponse(local) {
 		m.state = active
 	}
 }
 
-// Failed records a rank's error in response to runner.Load or runner.Wake.
-func (s *Set) Failed(local int, msg runner.ModelError) {
+// HandleFailure records a rank's error in response to runner.Load or runner.Wake.
+func (s *Set) HandleFailure(local int, msg runner.ModelError) {
 	f := Failure{Local: local, Class: msg.Class, Message: msg.Message}
 	if m := s.models.findInState(msg.ID, waking); m != nil {
 		s.wakeFailed(m, f)
@@ -128,16 +128,16 @@ func (s *Set) loadFailed(m *model, f Failure) {
 	s.models.evict(m)
 }
 
-// Evicted records a rank's response to runner.Evict.
-func (s *Set) Evicted(local, id int) {
+// HandleEvicted records a rank's response to runner.Evict.
+func (s *Set) HandleEvicted(local, id int) {
 	m := s.models.findInState(id, evicting)
 	if m != nil && m.recordResponse(local) {
 		s.models.close(m)
 	}
 }
 
-// Closed records the result of Actions.Close.
-func (s *Set) Closed(id int) {
+// HandleClosed records the result of Actions.Close.
+func (s *Set) HandleClosed(id int) {
 	if m := s.models.findInState(id, closing); m != nil {
 		s.models.remove(m)
 	}
@@ -152,7 +152,7 @@ func (s *Set) Discard(id int) bool {
 		return true
 	case m.state == active && s.switching == nil:
 		return false
-	case m.state == opening: // this event arrived before Opened
+	case m.state == opening: // this event arrived before HandleOpened
 		m.state = opened
 	}
 	s.models.evict(m)

@@ -18,13 +18,13 @@ type Clock interface{ Now() time.Time }
 
 // Actions receives the work that a Set requests.
 type Actions interface {
-	// Open leases a model's files. The result is passed to Set.Opened.
+	// Open leases a model's files. The result is passed to Set.HandleOpened.
 	Open(id int, name, version string)
 	// Broadcast sends a runner.Load, Wake or Evict to all ranks.
 	Broadcast(runner.Message)
-	// Measure measures the size of a model's shared directory. The result is passed to Set.Measured.
+	// Measure measures the size of a model's shared directory. The result is passed to Set.HandleMeasured.
 	Measure(id int)
-	// Close undoes Open. The result is passed to Set.Closed.
+	// Close undoes Open. The result is passed to Set.HandleClosed.
 	Close(id int)
 	// Warn adds an event to the Nomad task.
 	Warn(message string)

@@ -58,7 +58,7 @@ type Response int
 const (
 	Ignore  Response = iota
 	Collect          // start a collection, with Begin
-	Release          // let the current collection upload, with Settle
+	Release          // let the current collection upload, with MarkSaveWritten
 	Repeat           // send the latest report again
 )
 
@@ -109,8 +109,8 @@ func (t *Tracker) Signals() (signal, fallback syscall.Signal) {
 // Round returns the round number that the events of the latest collection carry.
 func (t *Tracker) Round() int { return t.round }
 
-// NotSent records that the latest collection has sent no signal.
-func (t *Tracker) NotSent() {
+// MarkNotSent records that the latest collection has sent no signal.
+func (t *Tracker) MarkNotSent() {
 	if t.latest.signalled {
 		t.latest.signalled = false
 		*t.counter()--
@@ -124,8 +124,8 @@ func (t *Tracker) counter() *int {
 	return &t.periodicSignals
 }
 
-// Settle records that the program has written the latest save. Only the first call for a collection counts.
-func (t *Tracker) Settle(now time.Time) {
+// MarkSaveWritten records that the program has written the latest save. Only the first call for a collection counts.
+func (t *Tracker) MarkSaveWritten(now time.Time) {
 	if t.latest.settled {
 		return
 	}
@@ -161,10 +161,10 @@ func (t *Tracker) Explains(now time.Time, exit process.Exit, hasState bool) bool
 	return t.settledSaves == 1 && now.Sub(t.firstSavedAt) < t.exitWindow
 }
 
-// Interrupt records an exit that a checkpoint signal explains. fatal is that signal if it killed the rank, and
+// RecordSignalExit records an exit that a checkpoint signal explains. fatal is that signal if it killed the rank, and
 // otherwise 0. report is true if the exit must be reported to the leader. That applies to the first such exit, and to
 // every exit that the signal caused by killing a rank.
-func (t *Tracker) Interrupt(exit process.Exit) (fatal syscall.Signal, report bool) {
+func (t *Tracker) RecordSignalExit(exit process.Exit) (fatal syscall.Signal, report bool) {
 	fatal = t.fatalSignal(exit)
 	report = !t.interrupted || fatal != 0
 	t.interrupted = true
