@@ -52,7 +52,7 @@ rm /run/spin`, rankPID(light), rankPID(heavy))), &lightTicks, &heavyTicks)
 
 	m.subtest("cores and processes", func(m machine) {
 		id := m.startCountingGang("cores", "jobspec", "cores = 1")
-		// The VM has one CPU, so only the setting shows a difference. It is empty by default.
+		// The VM has one CPU, so pinning has no visible effect. Check cpuset.cpus instead, which is empty by default.
 		if cpus := m.cgroupFile(id, "cpuset.cpus"); cpus != "0" {
 			m.Errorf("cpuset.cpus is %q, want the reserved core 0", cpus)
 		}
@@ -78,12 +78,13 @@ for started in range(200):
         exit(f"refused after {started} forks")'`, "infra_retries = 0")
 		m.requireText("the reason", m.awaitState(id, client.Failed).Why, "max_processes_per_gpu")
 		if forks := m.lastNumber(m.awaitLog(id, "refused"), `refused after (\d+) forks`); forks < limit/2 || forks >= limit {
-			m.Errorf("the gang started %d processes under a limit of %d", forks, limit)
+			m.Errorf("the gang started %d processes, want at least %d and fewer than the limit of %d", forks, limit/2, limit)
 		}
 	})
 }
 
-// testParking switches between models of 100 MiB. The lane's memory holds three of them only while its rank uses little.
+// testParking switches a lane between three models of 100 MiB. All three fit in the lane's memory at first. When the
+// rank then leaks memory, the lane must evict a parked model instead of being OOM-killed.
 func testParking(m machine) {
 	m.run(`sed -e 's/^job "ddim"/job "parking"/' -e 's/memory = 2048 + var.park_mib/memory = 420/' \
 	/usr/share/gangd/jobspecs/ddim/ddim.nomad.hcl | nomad job run -var park_mib=320 -var 'args=["-model-mib", "100"]' -`)

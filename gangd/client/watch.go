@@ -14,8 +14,9 @@ import (
 	"github.com/cenkalti/backoff/v5"
 )
 
-// Names of server-sent events. The data of a progress event is a Progress, and
-// that of the others a Gang. Every event of a video carries a Video.
+// Names of server-sent events. In a gang's stream, a progress event carries a
+// Progress, and the other events carry a Gang. In a video's stream, every event
+// carries a Video.
 const (
 	EventStatus   = "status"
 	EventProgress = "progress"
@@ -25,7 +26,7 @@ const (
 const (
 	maxEventBytes = 8 << 20          // fits the status of the largest gang
 	maxIdle       = 45 * time.Second // longest time without data on a stream; agents ping every 15 s
-	maxOutage     = time.Minute      // longest time without a working stream; exceeds a failover
+	maxOutage     = time.Minute      // longest time without a working stream; longer than a failover takes
 )
 
 var (
@@ -38,7 +39,7 @@ var (
 type Update struct {
 	// Gang is the full status. It is sent first, and again after reconnecting.
 	Gang *Gang
-	// Progress is sent when nothing else has changed.
+	// Progress is sent when only the progress has changed.
 	Progress *Progress
 	// Reconnecting is the first error of an outage. Watch keeps trying.
 	Reconnecting error
@@ -55,7 +56,8 @@ func (c *Client) Wait(ctx context.Context, id string) (Gang, error) {
 // Cancelling ctx does not cancel the gang.
 func (c *Client) Watch(ctx context.Context, id string, notify func(Update)) (Gang, error) {
 	var last Update
-	w := watcher{client: c, path: gangPath(id) + "/events", reconnecting: func(err error) { notify(Update{Reconnecting: err}) }}
+	w := watcher{client: c, path: gangPath(id) + "/events"}
+	w.reconnecting = func(err error) { notify(Update{Reconnecting: err}) }
 	w.handle = func(e event) (err error) {
 		if e.name == EventProgress {
 			last = Update{Progress: new(Progress)}
@@ -72,7 +74,7 @@ func (c *Client) Watch(ctx context.Context, id string, notify func(Update)) (Gan
 	if err := w.run(ctx); err != nil {
 		return Gang{}, fmt.Errorf("watch %s: %w", id, err)
 	}
-	return *last.Gang, nil
+	return *last.Gang, nil // the last event was a done event, which carries a Gang
 }
 
 // watcher follows an event stream across reconnects.

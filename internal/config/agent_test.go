@@ -22,7 +22,7 @@ func TestLoadAgent_ExampleShowsTheDefaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := defaultAgent()
-	newRulesReader(nil, &want.Rules)
+	newRulesReader(nil, &want.Rules) // sets the default rules
 	want.Rules.Levels = []string{"datacenter", "spine", "leaf"}
 	want.Rules.Require = "datacenter"
 	want.Name = "agent-1"
@@ -63,7 +63,8 @@ func TestLoadAgent_MergesADirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	if a.Name != "one" || a.Consul.Address != "http://consul.example:8500" || a.Consul.Prefix != "site/gangd" || a.Link.Advertise != "10.0.0.1:4751" {
-		t.Errorf("got %+v", a)
+		t.Errorf("name, Consul address, Consul prefix and link address are %q, %q, %q and %q; want the normalized values from the files",
+			a.Name, a.Consul.Address, a.Consul.Prefix, a.Link.Advertise)
 	}
 	var tiers []string
 	for _, t := range a.Rules.Tiers {

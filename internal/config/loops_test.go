@@ -6,6 +6,8 @@ import (
 	"testing"
 )
 
+// expandAsParam evaluates an expression as the parameter "a" of a gang, and returns the gang's parameters as JSON. The
+// file is named "f", and the expression is on line 10, so a diagnostic about it starts with "f:10:".
 func expandAsParam(value string) (string, error) {
 	spec, err := expandGang("f", `locals {
   k      = range(1000)
@@ -34,7 +36,7 @@ func TestExpandVariables_RefusesLargeLoops(t *testing.T) {
 		`[for i in local.k : local.k]`:                                                  "f:10: Expression result too large",
 	} {
 		if _, err := expandAsParam(value); !strings.Contains(fmt.Sprint(err), want) || strings.Count(err.Error(), "f:10:") != 1 {
-			t.Errorf("%s: got %v, want only %s", value, err, want)
+			t.Errorf("%s: got %v, want exactly one diagnostic, containing %q", value, err, want)
 		}
 	}
 }
@@ -46,6 +48,7 @@ func TestExpandVariables_RefusesLargeLoopsInLocals(t *testing.T) {
 	}
 }
 
+// Loops whose results are filtered or reduced may exceed maxOutputIterations. 730 * 730 is just above that limit.
 func TestExpandVariables_AcceptsLoopsWithSmallResults(t *testing.T) {
 	for value, want := range map[string]string{
 		`local.grid`: "[]",
@@ -57,7 +60,7 @@ func TestExpandVariables_AcceptsLoopsWithSmallResults(t *testing.T) {
 		`setproduct([1, 2], ["a"])`:                                                                        `[[1,"a"],[2,"a"]]`,
 	} {
 		if got, err := expandAsParam(value); err != nil || got != `{"a":`+want+`}` {
-			t.Errorf("%s: got %.80s, %v", value, got, err)
+			t.Errorf("%s: got %.80s, %v; want a = %.80s and no error", value, got, err, want)
 		}
 	}
 }

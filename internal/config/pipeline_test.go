@@ -29,7 +29,7 @@ func TestParseGangs_ReadsPipelineAttributes(t *testing.T) {
 		{Gang: "first[i]", Input: "image", Thumbnail: true}, {Gang: "first", Input: "video"},
 	}
 	if !slices.Equal(specs[0].After, want) {
-		t.Errorf("got %+v", specs[0].After)
+		t.Errorf("the dependencies are %+v, want %+v", specs[0].After, want)
 	}
 }
 
@@ -49,8 +49,8 @@ func TestParseGangs_ReportsTheLineOfAnInvalidPipeline(t *testing.T) {
 		{namedGangBlock("a", `after = ["b[i]"]`), 4, "only be used in an array"},
 		{namedGangBlock("a", `after = "b"`), 4, "must be a list"},
 		{namedGangBlock("a", `inputs = { "../x" = "b" }`), 4, "not a valid name"},
-		{namedGangBlock("a", `array = 10`), 4, `"0-99"`},
-		{namedGangBlock(strings.Repeat("a", 38), `array = "0-10"`), 1, "at most 37"},
+		{namedGangBlock("a", `array = 10`), 4, `"0-99"`},                             // the error shows an example of a range
+		{namedGangBlock(strings.Repeat("a", 38), `array = "0-10"`), 1, "at most 37"}, // gang.MaxNameLen, less a separator and two digits
 		{strings.Repeat(namedGangBlock("a", `array = "1-1000"`), 5), 24, "more than 4096"},
 	} {
 		parse := ParseGangs

@@ -50,7 +50,8 @@ func TestVideos_ReadsAllSettings(t *testing.T) {
 	}
 }
 
-// checkCatalogModels checks that every name in a loaded catalog resolves to a model, and that a request for that model yields a gang.
+// checkCatalogModels checks that every name in a loaded catalog resolves to a model, and that a request for that model
+// yields a gang.
 func checkCatalogModels(t *testing.T, c *video.Catalog) {
 	t.Helper()
 	if err := c.Check(); err != nil {

@@ -15,7 +15,7 @@ import (
 // keeper was never admitted closes immediately.
 func (st *stopper) endLane(l *lanes.Lane, why string) {
 	if st.lanes.BeginClose(l, why, dispositionOf(st.gangs.OfRun(l.Run()))) {
-		st.laneClosed(l)
+		st.handleLaneClosed(l)
 	}
 }
 
@@ -75,15 +75,15 @@ func (st *stopper) applyLostLaneDeadlines(l *lanes.Lane) {
 	case st.step.Now().Before(l.LeaseEnd()):
 	case !reachable && (!l.WasAdmitted() || holdsNothing || st.nodes.Decommissioned(l.Node(), l.UUIDs())):
 		st.lanes.MarkAllocationEnded(l)
-		st.laneClosed(l)
+		st.handleLaneClosed(l)
 	case l.Gang() != "":
 		st.lanes.Detach(l, st.settleRun)
 	}
 }
 
-// laneClosed handles a lane whose processes are gone. It settles the gang before it frees the GPUs, so that a
+// handleLaneClosed handles a lane whose processes are gone. It settles the gang before it frees the GPUs, so that a
 // requeued gang is back at its old queue position when the GPUs are reassigned.
-func (st *stopper) laneClosed(l *lanes.Lane) {
+func (st *stopper) handleLaneClosed(l *lanes.Lane) {
 	if st.lanes.MarkClosed(l) {
 		st.settleRun(l.Run())
 		st.release(l)

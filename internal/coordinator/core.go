@@ -159,11 +159,11 @@ func (c *Core) dispatch(in msg.Input) {
 	case msg.Inventory:
 		c.lanes.ObserveUnresponsive(in.GPUs)
 		for _, gpu := range c.nodes.SetInventory(in.GPUs) {
-			c.gpuFailed(gpu)
+			c.handleGPUFailure(gpu)
 			c.checks.Require(check.OnFault, []string{gpu.UUID})
 		}
 	case msg.DriverUp:
-		c.driverUp(in)
+		c.handleDriverUp(in)
 	case msg.DriverDown:
 		c.caches.Disconnect(in.UUIDs)
 		c.nodes.HandleDriverDown(in.UUIDs)
@@ -180,10 +180,10 @@ func (c *Core) dispatch(in msg.Input) {
 		c.listLaneJobs(in.Jobs, c.step.Now().Add(-in.Age))
 		c.pools.MarkNomadListed()
 	case msg.LaneJobChanged:
-		c.laneJobChanged(in.Job)
+		c.handleLaneJobChanged(in.Job)
 	case msg.LaneJobRemoved:
 		if l := c.lanes.Get(in.Lane); l != nil && l.PurgeState() == lanes.PurgeNone {
-			c.laneJobGone(l)
+			c.handleLaneJobGone(l)
 		}
 		c.strays.HandleJobStopped(in.Lane)
 	case msg.LaneBlocked:
@@ -195,9 +195,9 @@ func (c *Core) dispatch(in msg.Input) {
 	case msg.JobsBlocked:
 		c.blockedJobs.Set(in.Groups)
 	case msg.LaneOpened:
-		c.laneOpened(in)
+		c.handleLaneOpened(in)
 	case msg.LanePurged:
-		c.lanePurged(in)
+		c.handleLanePurged(in)
 	case msg.GPUsSampled:
 		c.watchdog.recordSamples(in)
 	case msg.CacheReported:
@@ -213,7 +213,7 @@ func (c *Core) dispatch(in msg.Input) {
 			c.queue.ApplyTemplateHold(in.Name)
 		}
 	case msg.Published:
-		c.published(in)
+		c.handlePublishResult(in)
 	case msg.LocalCommitted:
 		c.checkpoints.HandleLocalCommitResult(in, func(g *gangs.Gang) time.Duration { return c.lanes.LostAfter(g) })
 	case msg.SavedFound:
@@ -237,7 +237,7 @@ func (c *Core) dispatch(in msg.Input) {
 		c.warmups.planner.Declare(in.Declaration)
 		c.step.Reply(in.Reply, nil)
 	case msg.WarmupsSubmitted:
-		c.warmups.submitted(in)
+		c.warmups.recordSubmission(in)
 	case msg.Tick:
 		c.tick()
 	case msg.KeeperAdmit:

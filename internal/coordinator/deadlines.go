@@ -24,7 +24,7 @@ func (c *Core) tick() {
 	c.lanes.ExpireDeleted()
 	c.endFailoverGrace()
 	c.nodes.SweepHosts()
-	c.probes.CheckNodes(c.stopper.probeFinished)
+	c.probes.CheckNodes(c.stopper.handleProbeFinished)
 	c.disks.Expire()
 	c.queue.ExpireAvoidance()
 	c.queue.EndBackoffs()
@@ -76,7 +76,7 @@ func (c *Core) applyLaneDeadlines(l *lanes.Lane) {
 	case !l.PausedAt().IsZero() && c.gangs.ActiveOfRun(l.Run()) != nil:
 		c.resumeLane(l)
 	case l.State() == gang.LaneOpening && l.WaitsForNomad() && c.step.Now().Sub(l.BlockedSince()) > blockedLaneTimeout:
-		c.launcher.notPlaced(l)
+		c.launcher.handleNotPlaced(l)
 	case c.lanes.TakeVariableTimeout(l):
 		c.launcher.variableUnreadable(l)
 	case (l.State() == gang.LaneClosing || l.Yielding()) && l.Connected() && l.CloseOverdue(c.step.Now()):
@@ -122,7 +122,7 @@ func (c *Core) applyGangDeadlines(g *gangs.Gang) {
 	case g.State() == gang.Launching && c.liveness.SuspectMember(g) != nil:
 		c.gangs.RestartBarrierTimeout(g, c.cfg.readyTimeout(g))
 	case g.State() == gang.Launching && c.step.Now().After(g.ReadyBy()):
-		c.launcher.notReady(g)
+		c.launcher.handleBarrierTimeout(g)
 	case g.PastMaxRun(c.step.Now()) && c.liveness.HasCurrentReports(g) && !c.checkpoints.SaveAtMaxRun(g):
 		c.checkpoints.FailAtMaxRun(g)
 	case g.State() == gang.Running:

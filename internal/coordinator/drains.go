@@ -47,8 +47,8 @@ type uploadingHost struct {
 	hasSave bool
 }
 
-// driverUp records a host's pending uploads.
-func (d *drainGuard) driverUp(in msg.DriverUp) {
+// handleDriverUp records a host's pending uploads.
+func (d *drainGuard) handleDriverUp(in msg.DriverUp) {
 	if len(in.UUIDs) == 0 {
 		return
 	}

@@ -17,9 +17,9 @@ import (
 // records the exit on the node's disk. Once the keeper is gone, the driver plugin reports the recorded exit on its
 // behalf.
 
-// exitsReported handles the recorded exits that a host reports. They come from keepers that exited before they could
-// reach this leader.
-func (c *Core) exitsReported(uuids []string, exits []msg.RecordedExit) {
+// handleExitsReported handles the recorded exits that a host reports. They come from keepers that exited before they
+// could reach this leader.
+func (c *Core) handleExitsReported(uuids []string, exits []msg.RecordedExit) {
 	holders := c.lanes.Holding(uuids)
 	for _, l := range holders {
 		if c.gangs.OfRun(l.Run()) == nil {
@@ -115,7 +115,7 @@ func (c *Core) applyPostponedEnd(l *lanes.Lane) {
 		return
 	}
 	if j, postponed := c.lanes.TakePostponedEnd(l); postponed {
-		c.laneJobEnded(l, j)
+		c.handleLaneJobEnded(l, j)
 	}
 }
 
@@ -132,8 +132,8 @@ func (c *Core) applyKnownEnd(l *lanes.Lane) bool {
 	return l.State() == gang.LaneClosed
 }
 
-// programFailed handles an ordinary program that crashed or exited with an error.
-func (c *Core) programFailed(l *lanes.Lane, run msg.Run, why string, exitCode int) {
+// handleProgramFailed handles an ordinary program that crashed or exited with an error.
+func (c *Core) handleProgramFailed(l *lanes.Lane, run msg.Run, why string, exitCode int) {
 	g := c.gangs.OfRun(run)
 	if g == nil {
 		return
@@ -178,8 +178,8 @@ func (c *Core) uploadIsLost(g *gangs.Gang) bool {
 	return c.results.UploadLost(g, c.lanes.LostAfter(g)) && !c.liveness.InOutage() && !c.awaitsDriver(g)
 }
 
-// uploadLost restarts a finished gang, because the only copy of its files is gone.
-func (st *stopper) uploadLost(g *gangs.Gang, cause error) {
+// handleUploadLost restarts a finished gang, because the only copy of its files is gone.
+func (st *stopper) handleUploadLost(g *gangs.Gang, cause error) {
 	why := fmt.Sprintf("its files were lost with a node before they were uploaded: %v", cause)
 	st.results.Abandon(g)
 	st.gangs.WithdrawSuccess(g)

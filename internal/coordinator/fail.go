@@ -177,11 +177,11 @@ func (st *stopper) endedByNomad(l *lanes.Lane, why string) {
 	}
 }
 
-// templateRejected handles a node that rejected a lane's template. The first rejection is tolerated, because one node
-// may have a different plugin version, or lack a value or program that the template names. A second rejection fails
-// the gang, because each further attempt could preempt other gangs. The second rejection may come from the same node
-// in a later attempt, because the gang returns to that node only if no other is available.
-func (st *stopper) templateRejected(l *lanes.Lane, problem, why string) {
+// handleTemplateRejected handles a node that rejected a lane's template. The first rejection is tolerated, because one
+// node may have a different plugin version, or lack a value or program that the template names. A second rejection
+// fails the gang, because each further attempt could preempt other gangs. The second rejection may come from the same
+// node in a later attempt, because the gang returns to that node only if no other is available.
+func (st *stopper) handleTemplateRejected(l *lanes.Lane, problem, why string) {
 	g := st.gangs.OfRun(l.Run())
 	if g == nil {
 		return
@@ -197,8 +197,8 @@ func (st *stopper) templateRejected(l *lanes.Lane, problem, why string) {
 	st.Fail(g, failure.TemplateBroken, fmt.Sprintf("template %s: %s %s: %s", g.Template(), rejecters, problem, why), l)
 }
 
-// checkpointRejected ends an attempt whose runner rejected its checkpoint, without spending a retry.
-func (st *stopper) checkpointRejected(g *gangs.Gang, l *lanes.Lane, why string) {
+// handleCheckpointRejected ends an attempt whose runner rejected its checkpoint, without spending a retry.
+func (st *stopper) handleCheckpointRejected(g *gangs.Gang, l *lanes.Lane, why string) {
 	kind, why := st.checkpoints.HandleRejection(g, l.Node(), why)
 	if g.CauseGuessed() { // a peer's error has already ended the attempt
 		st.gangs.CorrectAndRefund(g, l, kind, why)
@@ -207,9 +207,9 @@ func (st *stopper) checkpointRejected(g *gangs.Gang, l *lanes.Lane, why string) 
 	st.stop(g, gang.Preempting, "", why, l)
 }
 
-// probeFinished settles a gang that was waiting for a network probe. If an isolated node caused the gang's failure,
+// handleProbeFinished settles a gang that was waiting for a network probe. If an isolated node caused the gang's failure,
 // isolationReason describes that, and the failure spends no retry. Otherwise isolationReason is empty.
-func (st *stopper) probeFinished(g *gangs.Gang, isolationReason string) {
+func (st *stopper) handleProbeFinished(g *gangs.Gang, isolationReason string) {
 	if isolationReason != "" {
 		st.gangs.CorrectAndRefund(g, nil, failure.NodeUnreachable, isolationReason)
 	}

@@ -108,7 +108,7 @@ func (c *Core) handleRunMismatch(l *lanes.Lane, in msg.KeeperAdmit) {
 	}
 	if newerThanRecord {
 		c.strays.Adopt(l)
-		c.lanes.Disown(l, c.stopper.laneClosed)
+		c.lanes.Disown(l, c.stopper.handleLaneClosed)
 		c.admitStray(in)
 	}
 }

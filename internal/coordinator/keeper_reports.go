@@ -38,16 +38,16 @@ func (c *Core) observeKeeper(in msg.KeeperReport) {
 		c.lanes.EndLoad(l)
 		c.launcher.handleLaneReady(l)
 	case msg.KeeperModelReady:
-		c.launcher.modelReady(l, in)
+		c.launcher.handleModelReady(l, in)
 	case msg.KeeperParking:
-		c.launcher.parkingReported(l, in)
+		c.launcher.handleParkingReported(l, in)
 	case msg.KeeperSwitchFailed:
-		c.launcher.switchFailed(l, in)
+		c.launcher.handleSwitchFailed(l, in)
 	case msg.KeeperAccepted:
 		c.launcher.handleStartAccepted(l, in)
 		c.followMemberZero(l)
 	case msg.KeeperRanksDone:
-		c.ranksDone(l, in)
+		c.handleRanksDone(l, in)
 	case msg.KeeperStage:
 		c.gangs.ObserveStage(l, in)
 	case msg.KeeperStep:
@@ -70,7 +70,7 @@ func (c *Core) observeKeeper(in msg.KeeperReport) {
 	case msg.KeeperActivity:
 		c.gangs.ObserveActivity(l, in)
 	case msg.KeeperStoreWait:
-		c.storeWaitChanged(l, in)
+		c.handleStoreWaitChanged(l, in)
 	case msg.KeeperPaused:
 		c.lanes.ObservePause(l, in)
 	case msg.KeeperClocks:
@@ -80,26 +80,27 @@ func (c *Core) observeKeeper(in msg.KeeperReport) {
 			c.lanes.Retire(l) // the lane's files are deleted only when it closes
 		}
 	case msg.KeeperResult:
-		c.resultReported(l, in)
+		c.handleResultReported(l, in)
 	case msg.KeeperError:
-		c.runnerError(l, in)
+		c.handleRunnerError(l, in)
 	case msg.KeeperWarning:
 		c.watchdog.runnerWarning(l, in)
 	case msg.KeeperRankExit:
-		c.rankExited(l, in)
+		c.handleRankExited(l, in)
 	case msg.KeeperEnded:
-		c.runEnded(l, in)
+		c.handleRunEnded(l, in)
 	case msg.KeeperRefused:
-		c.orderRefused(l, in)
+		c.handleOrderRefused(l, in)
 	case msg.KeeperClosed:
-		c.keeperClosed(l, in)
+		c.handleKeeperClosed(l, in)
 	default:
 		c.step.ReportInternalError("unknown input type %T", in)
 	}
 }
 
-// resultReported records a member's result. If the attempt is no longer active, the result is kept as partial output.
-func (c *Core) resultReported(l *lanes.Lane, in msg.KeeperResult) {
+// handleResultReported records a member's result. If the attempt is no longer active, the result is kept as partial
+// output.
+func (c *Core) handleResultReported(l *lanes.Lane, in msg.KeeperResult) {
 	if g := c.gangs.OfRun(in.Run); g != nil && in.Exited && l.Run() == in.Run {
 		c.gangs.RecordProgramSuccess(g, l.Member(), in)
 	} else if g := c.gangs.ActiveOfRun(in.Run); g != nil {
@@ -109,8 +110,8 @@ func (c *Core) resultReported(l *lanes.Lane, in msg.KeeperResult) {
 	}
 }
 
-// storeWaitChanged handles a keeper's report that it has started or stopped waiting for the blob store.
-func (c *Core) storeWaitChanged(l *lanes.Lane, in msg.KeeperStoreWait) {
+// handleStoreWaitChanged handles a keeper's report that it has started or stopped waiting for the blob store.
+func (c *Core) handleStoreWaitChanged(l *lanes.Lane, in msg.KeeperStoreWait) {
 	if l.Run() != in.Run {
 		return
 	}
@@ -135,8 +136,9 @@ func (c *Core) storeWaitChanged(l *lanes.Lane, in msg.KeeperStoreWait) {
 	c.step.Notify(g.ID())
 }
 
-// runEnded handles the end of a run in one lane. If the run failed, the keeper has usually reported the cause earlier.
-func (c *Core) runEnded(l *lanes.Lane, in msg.KeeperEnded) {
+// handleRunEnded handles the end of a run in one lane. If the run failed, the keeper has usually reported the cause
+// earlier.
+func (c *Core) handleRunEnded(l *lanes.Lane, in msg.KeeperEnded) {
 	if l.Run() != in.Run {
 		return
 	}
@@ -157,7 +159,7 @@ func (c *Core) runEnded(l *lanes.Lane, in msg.KeeperEnded) {
 			c.stopper.stop(g, gang.Preempting, "", where+" left the run, but Consul has no record of a stop request", l)
 		}
 		if l.Run() == in.Run {
-			c.stopper.laneVacated(l)
+			c.stopper.handleLaneVacated(l)
 		}
 		return
 	}
@@ -197,16 +199,16 @@ func (c *Core) freeFinishedMember(g *gangs.Gang, l *lanes.Lane) {
 	}
 	if g.State() == gang.Running && c.lanes.Reusable(l) {
 		c.engine.ReportEnding(g.Run()) // the gang's other GPUs will soon be free too
-		c.stopper.laneVacated(l)
+		c.stopper.handleLaneVacated(l)
 	}
 }
 
-// orderRefused handles an order that a keeper rejected. A keeper rejects a stop if its run has already ended, but the
-// lane must still be vacated or closed.
-func (c *Core) orderRefused(l *lanes.Lane, in msg.KeeperRefused) {
+// handleOrderRefused handles an order that a keeper rejected. A keeper rejects a stop if its run has already ended, but
+// the lane must still be vacated or closed.
+func (c *Core) handleOrderRefused(l *lanes.Lane, in msg.KeeperRefused) {
 	switch {
 	case l.Yielding() && l.Run() == in.Run:
-		c.stopper.laneVacated(l)
+		c.stopper.handleLaneVacated(l)
 	case l.State() == gang.LaneClosing && l.Run() == in.Run:
 		c.step.AddAction(msg.CloseLane{To: l.Keeper(), Reason: l.Why()})
 	default:
@@ -214,8 +216,9 @@ func (c *Core) orderRefused(l *lanes.Lane, in msg.KeeperRefused) {
 	}
 }
 
-// published handles the result of publishing a gang's manifest. The gang holds no GPUs while a publication is retried.
-func (c *Core) published(in msg.Published) {
+// handlePublishResult handles the result of publishing a gang's manifest. The gang holds no GPUs while a publication is
+// retried.
+func (c *Core) handlePublishResult(in msg.Published) {
 	switch g := c.gangs.OfRun(in.Run); {
 	case g == nil || g.State() != gang.Finishing:
 	case in.Err == nil:
@@ -225,7 +228,7 @@ func (c *Core) published(in msg.Published) {
 		c.results.Abandon(g)
 		c.stopper.stop(g, gang.Stopping, gang.Failed, fmt.Sprintf("failed to publish result: %v", in.Err), nil)
 	case errors.Is(in.Err, msg.ErrUploadDamaged), errors.Is(in.Err, msg.ErrNotUploaded) && c.uploadIsLost(g):
-		c.stopper.uploadLost(g, in.Err)
+		c.stopper.handleUploadLost(g, in.Err)
 	default:
 		if errors.Is(in.Err, msg.ErrResultMissing) && !g.Publication().Missing {
 			for _, m := range g.Members() { // one of the nodes may have lost its mount
@@ -236,11 +239,11 @@ func (c *Core) published(in msg.Published) {
 	}
 }
 
-// keeperClosed handles a lane whose runner has exited. If that was unexpected, its gang stops too.
-func (c *Core) keeperClosed(l *lanes.Lane, in msg.KeeperClosed) {
+// handleKeeperClosed handles a lane whose runner has exited. If that was unexpected, its gang stops too.
+func (c *Core) handleKeeperClosed(l *lanes.Lane, in msg.KeeperClosed) {
 	c.lanes.Retire(l)
 	if in.NoProgram {
-		c.stopper.templateRejected(l, "could not start its program", in.Reason)
+		c.stopper.handleTemplateRejected(l, "could not start its program", in.Reason)
 	}
 	switch {
 	case in.ByNomad:
@@ -250,12 +253,12 @@ func (c *Core) keeperClosed(l *lanes.Lane, in msg.KeeperClosed) {
 	default:
 		c.stopper.failLost(l, in.Reason)
 	}
-	c.stopper.laneClosed(l)
+	c.stopper.handleLaneClosed(l)
 	c.applyPostponedEnd(l)
 }
 
-// runnerError handles a runner's report of a failure. It overrides an earlier report of a lost peer.
-func (c *Core) runnerError(l *lanes.Lane, in msg.KeeperError) {
+// handleRunnerError handles a runner's report of a failure. It overrides an earlier report of a lost peer.
+func (c *Core) handleRunnerError(l *lanes.Lane, in msg.KeeperError) {
 	if in.Class == weights.ErrorClass && l.Pins() != "" {
 		c.weightsUnusable(l, in.Message)
 		return
@@ -272,7 +275,7 @@ func (c *Core) runnerError(l *lanes.Lane, in msg.KeeperError) {
 		c.lanes.Retire(l)
 	}
 	if in.Class == gang.ClassExit && in.ExitCode != 0 { // only a keeper sets the code, so the message is the keeper's
-		c.programFailed(l, in.Run, fmt.Sprintf("rank %d: %s", in.Rank, in.Message), in.ExitCode)
+		c.handleProgramFailed(l, in.Run, fmt.Sprintf("rank %d: %s", in.Rank, in.Message), in.ExitCode)
 		return
 	}
 	why := fmt.Sprintf("rank %d: %s: %s", in.Rank, in.Class, in.Message)
@@ -285,7 +288,7 @@ func (c *Core) runnerError(l *lanes.Lane, in msg.KeeperError) {
 	}
 	switch {
 	case in.Class == msg.ClassBadCheckpoint && g.ResumeCheckpoint() != nil:
-		c.stopper.checkpointRejected(g, l, why)
+		c.stopper.handleCheckpointRejected(g, l, why)
 	case in.Class == msg.ClassCorrupt || in.Class == msg.ClassDisputed || in.Class == msg.ClassNotFinite:
 		c.watchdog.wrongResult(g, l, in, why)
 	case in.Class == msg.ClassPeerLost && g.CauseGuessed():
@@ -306,15 +309,15 @@ func (c *Core) runnerError(l *lanes.Lane, in msg.KeeperError) {
 	c.gangs.RecordExit(g, in.ExitCode)
 }
 
-// rankExited handles a rank's unexpected exit. It overrides an earlier report of a lost peer.
-func (c *Core) rankExited(l *lanes.Lane, in msg.KeeperRankExit) {
+// handleRankExited handles a rank's unexpected exit. It overrides an earlier report of a lost peer.
+func (c *Core) handleRankExited(l *lanes.Lane, in msg.KeeperRankExit) {
 	c.lanes.Retire(l)
 	if c.handleParkingOOM(l, in) {
 		return
 	}
 	why := fmt.Sprintf("rank %d on %s exited unexpectedly: %s", in.Rank, c.nodes.Name(l.Node()), in.Message)
 	if g := c.gangs.OfRun(in.Run); g != nil && g.IsOrdinaryProgram() {
-		c.programFailed(l, in.Run, why, in.ExitCode)
+		c.handleProgramFailed(l, in.Run, why, in.ExitCode)
 	} else if g := c.gangs.ActiveOfRun(in.Run); g != nil {
 		c.stopper.Fail(g, failure.RunnerFailed, why, l)
 		c.gangs.RecordExit(g, in.ExitCode)

@@ -211,7 +211,7 @@ func (k *simKeeper) id() msg.Keeper { return msg.Keeper{Lane: k.lane, Allocation
 
 func (w *world) reconnect(k *simKeeper) {
 	k.saving.hold = false // the order to wait at a checkpoint came from an earlier term
-	in := msg.KeeperAdmit{Keeper: k.id(), Address: k.address, State: k.state, Term: k.term, Protocol: gang.LinkProtocol, Resets: !w.neverResets, WritesVolume: w.writesVolume, LocalHost: !w.onNFS}
+	in := msg.KeeperAdmit{Keeper: k.id(), Address: k.address, State: k.state, Term: k.term, Protocol: gang.LinkProtocol, CanReset: !w.neverResets, WritesVolume: w.writesVolume, LocalHost: !w.onNFS}
 	in.RendezvousPort = k.rendezvousPort()
 	if k.state == msg.KeeperBusy || k.state == msg.KeeperIdle {
 		in.Run = k.run

@@ -29,7 +29,7 @@ func (c *Core) listLaneJobs(jobs []msg.LaneJob, listedAt time.Time) {
 		if l.PurgeState() == lanes.PurgeDone {
 			c.lanes.PurgeAgain(l)
 		}
-		c.laneJobChanged(j)
+		c.handleLaneJobChanged(j)
 	}
 	c.strays.Prune(listed)
 	for _, l := range c.lanes.All() {
@@ -39,15 +39,15 @@ func (c *Core) listLaneJobs(jobs []msg.LaneJob, listedAt time.Time) {
 			// This agent may be configured with the wrong Nomad namespace. If the job is really gone, Nomad stops the keeper.
 			c.lanes.MarkJobUnlisted(l)
 		default:
-			c.laneJobGone(l)
+			c.handleLaneJobGone(l)
 		}
 	}
 }
 
-// laneJobChanged applies the state of a lane's allocation. Updates often arrive after the lane was deleted, and most
-// of those are ignored. A live allocation of a deleted lane is treated as a stray, because a deposed leader's call to
-// Nomad can reopen a purged lane.
-func (c *Core) laneJobChanged(j msg.LaneJob) {
+// handleLaneJobChanged applies the state of a lane's allocation. Updates often arrive after the lane was deleted, and
+// most of those are ignored. A live allocation of a deleted lane is treated as a stray, because a deposed leader's call
+// to Nomad can reopen a purged lane.
+func (c *Core) handleLaneJobChanged(j msg.LaneJob) {
 	l := c.lanes.Get(j.Lane)
 	if l == nil {
 		node, recentlyDeleted := c.lanes.RecentlyDeleted(j.Lane)
@@ -80,15 +80,15 @@ func (c *Core) laneJobChanged(j msg.LaneJob) {
 		c.applyExitsOnceAllKnown(l.Run())
 		return
 	}
-	c.laneJobEnded(l, j)
+	c.handleLaneJobEnded(l, j)
 }
 
-// laneJobEnded handles the end of a lane's allocation.
-func (c *Core) laneJobEnded(l *lanes.Lane, j msg.LaneJob) {
+// handleLaneJobEnded handles the end of a lane's allocation.
+func (c *Core) handleLaneJobEnded(l *lanes.Lane, j msg.LaneJob) {
 	c.lanes.MarkAllocationEnded(l)
 	why := fmt.Sprintf("allocation on %s ended: %s", c.nodes.Name(l.Node()), j.Message)
 	if j.Invalid {
-		c.stopper.templateRejected(l, "rejected its config", why)
+		c.stopper.handleTemplateRejected(l, "rejected its config", why)
 	}
 	switch g := c.gangs.ActiveOfRun(l.Run()); {
 	case l.State() == gang.LaneClosed:
@@ -115,12 +115,12 @@ func (c *Core) laneJobEnded(l *lanes.Lane, j msg.LaneJob) {
 	}
 	c.pools.HandleLaneInterrupted(l)
 	c.stopper.awaitLostWriter(l) // Nomad does not wait for processes that hang in a write
-	c.stopper.laneClosed(l)
+	c.stopper.handleLaneClosed(l)
 }
 
-// laneJobGone handles a lane whose Nomad job was stopped or purged. Its gang is requeued even if the keeper is still
-// running, which happens when only the parent job is stopped.
-func (c *Core) laneJobGone(l *lanes.Lane) {
+// handleLaneJobGone handles a lane whose Nomad job was stopped or purged. Its gang is requeued even if the keeper is
+// still running, which happens when only the parent job is stopped.
+func (c *Core) handleLaneJobGone(l *lanes.Lane) {
 	const why = "Nomad job was stopped or purged"
 	c.lanes.Retire(l)
 	if l.Gang() == "" {
@@ -130,11 +130,11 @@ func (c *Core) laneJobGone(l *lanes.Lane) {
 	c.pools.HandleLaneInterrupted(l)
 	c.stopper.endedByNomad(l, fmt.Sprintf("member %d on %s was stopped through Nomad: %s", l.Member(), c.nodes.Name(l.Node()), why))
 	if l.Allocation() == "" {
-		c.stopper.laneClosed(l)
+		c.stopper.handleLaneClosed(l)
 	}
 }
 
-func (c *Core) laneOpened(in msg.LaneOpened) {
+func (c *Core) handleLaneOpened(in msg.LaneOpened) {
 	l := c.lanes.Get(in.Lane)
 	if l == nil {
 		return
@@ -160,7 +160,7 @@ func (c *Core) laneOpened(in msg.LaneOpened) {
 	case errors.Is(in.Err, msg.ErrTemplateVersion): // the lane requested no particular version, so there is no version to drop
 		c.stopper.failNotReady(l, fmt.Sprintf("failed to open lane on %s: %v", c.nodes.Name(l.Node()), in.Err))
 	default:
-		c.launcher.notOpened(g, l, in.Err)
+		c.launcher.handleNotOpened(g, l, in.Err)
 	}
 }
 
@@ -173,7 +173,7 @@ func (c *Core) closeIdleOnNode(l *lanes.Lane) {
 	}
 }
 
-func (c *Core) lanePurged(in msg.LanePurged) {
+func (c *Core) handleLanePurged(in msg.LanePurged) {
 	l := c.lanes.Get(in.Lane)
 	if l == nil {
 		c.strays.HandlePurgeResult(in)

@@ -66,7 +66,8 @@ func (ln *launcher) launch(d scheduler.Start) {
 		}
 		return l
 	}
-	if !ln.queue.Launch(g, d, ln.cfg.Fence, laneFor) {
+	launched := ln.queue.Launch(g, d, ln.cfg.Fence, laneFor)
+	if !launched {
 		return
 	}
 	if g.Spec().LoadTogether && !g.Lanes()[0].Reused() {
@@ -85,10 +86,13 @@ func (ln *launcher) launch(d scheduler.Start) {
 	ln.startMembers(g)
 }
 
-// launchRequiredCheck launches a required check on GPUs that the engine considers unhealthy.
+// launchRequiredCheck launches a health-check gang that GPUs must pass before they enter service. The engine considers
+// those GPUs unhealthy and would place nothing on them, so it is made to adopt the placement instead.
 func (ln *launcher) launchRequiredCheck(g *gangs.Gang, place gang.Placement) {
 	ln.queue.Dequeue(g)
-	if err := ln.engine.Send(scheduler.Adopt{Gang: ln.demand.ForEngine(g), Placement: place, Held: []int{0}, Began: ln.step.Now()}); err != nil {
+	heldMembers := []int{0} // the check's only member holds its GPUs
+	adopt := scheduler.Adopt{Gang: ln.demand.ForEngine(g), Placement: place, Held: heldMembers, Began: ln.step.Now()}
+	if err := ln.engine.Send(adopt); err != nil {
 		ln.step.ReportInternalError("place required check %s: %w", g.ID(), err)
 		ln.stopper.endQueued(g, gang.Failed, err.Error())
 		return
@@ -96,22 +100,28 @@ func (ln *launcher) launchRequiredCheck(g *gangs.Gang, place gang.Placement) {
 	ln.launch(scheduler.Start{ID: g.ID(), Attempt: g.Attempt() + 1, Placement: place})
 }
 
-// admitForGang admits the keeper of a lane that has a gang, and continues the attempt.
+// admitForGang handles the admission request of a new or reconnecting keeper whose lane has a gang. It does not admit
+// the keeper if the gang was stopped, if the gang must be requeued, or if the keeper is too old for the gang. Otherwise
+// it admits the keeper, and continues the attempt from the state that the keeper reports.
 func (ln *launcher) admitForGang(l *lanes.Lane, in msg.KeeperAdmit) {
 	g := ln.gangs.ActiveOfRun(l.Run())
 	if g == nil || l.State() == gang.LaneClosing {
 		ln.stopper.endLane(l, "gang was stopped")
 		return
 	}
-	if in.State == msg.KeeperIdle && ln.requeueIfPartlyRun(g) {
-		return
+	if in.State == msg.KeeperIdle {
+		if requeued := ln.requeueIfPartlyRun(g); requeued {
+			return
+		}
 	}
 	if in.State != msg.KeeperBusy && in.Run != g.Run() && ln.lanes.KeeperTooOldFor(l, g.ID()) {
 		ln.rejectOutdatedKeeper(g, l)
 		return
 	}
 	switch {
-	case in.State == msg.KeeperNew || in.State == msg.KeeperIdle && l.ResetsBetweenGangs(): // the idle keeper of a lane that resets between gangs may have missed its admission
+	case in.State == msg.KeeperNew || (in.State == msg.KeeperIdle && l.ResetsBetweenGangs()):
+		// A lane that resets removes its processes and files after each gang, so its keeper must be admitted again for
+		// the next gang. An idle keeper may have missed that admission.
 		ln.admitToLoad(g, l)
 	case in.State == msg.KeeperBusy:
 		ln.step.AddAction(msg.AdmitLane{To: l.Keeper(), MaxRun: g.KeeperMaxRun()}) // the keeper may have missed an update of max_run
@@ -124,7 +134,8 @@ func (ln *launcher) admitForGang(l *lanes.Lane, in msg.KeeperAdmit) {
 	switch in.State {
 	case msg.KeeperIdle:
 		ln.lanes.HandleIdleReconnect(l)
-		if awaitsNewRun := l.ResetsBetweenGangs() && in.Run.Gang != "" && in.Run != g.Run(); !awaitsNewRun {
+		preparedForOtherRun := l.ResetsBetweenGangs() && in.Run.Gang != "" && in.Run != g.Run()
+		if !preparedForOtherRun {
 			ln.handleLaneReady(l)
 		}
 	case msg.KeeperBusy:
@@ -158,7 +169,8 @@ func (ln *launcher) handleLaneReady(l *lanes.Lane) {
 	if g == nil || g.State() != gang.Launching {
 		return
 	}
-	if ln.lanes.MarkReady(l) {
+	atBarrier := ln.lanes.MarkReady(l)
+	if atBarrier {
 		ln.startMembers(g)
 	}
 }
@@ -167,8 +179,10 @@ func allReached(g *gangs.Gang, stage lanes.Stage) bool {
 	return !slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool { return l.Stage() < stage })
 }
 
-// startMembers implements the start barrier. Once all lanes are ready, it starts member 0. Once member 0 has reported
-// its port, it starts the other members. An unacknowledged order is resent when the keeper reconnects.
+// startMembers implements the start barrier, and is called after every event that may advance it. Once all lanes are
+// ready, it starts member 0. It starts the other members once member 0 has accepted its order, because that response
+// has the port that they connect to. Each call repeats the orders that have not been accepted, which covers a keeper
+// that has reconnected.
 func (ln *launcher) startMembers(g *gangs.Gang) {
 	if !allReached(g, lanes.Ready) {
 		return
@@ -202,6 +216,8 @@ func (ln *launcher) startMembers(g *gangs.Gang) {
 	}
 }
 
+// sendRunOrder sends a member the order to run. If the member's lane is prefetching, the order only downloads the
+// checkpoint and inputs.
 func (ln *launcher) sendRunOrder(g *gangs.Gang, member int) {
 	l := g.Lanes()[member]
 	order := g.MemberRun(l, member)
@@ -213,7 +229,7 @@ func (ln *launcher) sendRunOrder(g *gangs.Gang, member int) {
 	order.Checkpoint = g.Spec().CheckpointOptions()
 	order.KeepFinalCheckpoint = g.Spec().KeepsCheckpoints()
 	order.CheckpointsArePartialOutput = g.Spec().Checkpoint == nil || g.Spec().NoProgramRetry
-	order.Resumes = g.Spec().Checkpoint != nil
+	order.HasCheckpointBlock = g.Spec().Checkpoint != nil
 	order.MemberZeroWait = g.Spec().MemberZeroWait()
 	order.StepReportInterval = g.Spec().StepReportInterval()
 	order.FlushAfterClose = ln.queue.LostWriterWait(g) > 0
@@ -236,19 +252,27 @@ func (ln *launcher) handleStartAccepted(l *lanes.Lane, in msg.KeeperAccepted) {
 		return
 	}
 	loadTime := ln.lanes.MarkAccepted(l, in)
-	if l.LoadGroup().Member == 0 { // with load_together, the other members may be ready before the shared model is loaded
+	// With load_together, only the load time of the group's first lane is meaningful: the other lanes may report ready
+	// before the shared model is loaded. Without load_together, Member is 0 for every lane.
+	if l.LoadGroup().Member == 0 {
 		ln.estimator.RecordLoadTime(g, loadTime)
 	}
 	if l.Member() == 0 {
 		ln.startMembers(g)
 	}
-	if allReached(g, lanes.RunAccepted) && ln.gangs.Start(g) {
-		if g.IsOrdinaryProgram() && ln.gangs.ClaimFirstStep(g) {
-			ln.stats.RecordFirstStep(g) // an ordinary program reports no steps
-		}
-		ln.engine.Report(scheduler.Began{ID: g.ID(), Attempt: g.Attempt()}, "report gang start to scheduler")
-		ln.checkpoints.ReportToEngine(g)
+	if !allReached(g, lanes.RunAccepted) {
+		return
 	}
+	if started := ln.gangs.Start(g); !started {
+		return
+	}
+	if g.IsOrdinaryProgram() { // it reports no steps, so its start counts as its first step
+		if first := ln.gangs.ClaimFirstStep(g); first {
+			ln.stats.RecordFirstStep(g)
+		}
+	}
+	ln.engine.Report(scheduler.Began{ID: g.ID(), Attempt: g.Attempt()}, "report gang start to scheduler")
+	ln.checkpoints.ReportToEngine(g)
 }
 
 // finishWarmup ends a warm-up gang whose lanes are ready, without sending them a run.
@@ -263,8 +287,9 @@ func (ln *launcher) finishWarmup(g *gangs.Gang) {
 }
 
 // requeueIfPartlyRun requeues a launching gang if some of its lanes, but not all, report that they have already run
-// this attempt. It reports whether it did. Those lanes only repeat their outcome, so the other lanes would wait
-// forever.
+// this attempt. That can happen after Consul is restored from a snapshot. A lane that has already run the attempt
+// only repeats its outcome, so the other lanes would wait for it forever. The result reports whether the gang was
+// requeued.
 func (ln *launcher) requeueIfPartlyRun(g *gangs.Gang) bool {
 	alreadyRan := func(l *lanes.Lane) bool { return l.LastRun() == g.Run() }
 	yetToRun := func(l *lanes.Lane) bool { return l.Connected() && l.Stage() < lanes.RunAccepted && !alreadyRan(l) }
@@ -300,7 +325,7 @@ func (ln *launcher) continueStart(g *gangs.Gang) {
 // ensurePrefetched orders all members to download the checkpoint and inputs concurrently, so that no rank waits for a
 // peer's download during its rendezvous. It reports whether the members can start.
 func (ln *launcher) ensurePrefetched(g *gangs.Gang) bool {
-	if g.ResumeCheckpoint() == nil && !g.Spec().TakesOutputs() {
+	if g.ResumeCheckpoint() == nil && !g.Spec().HasInputsFromDependencies() {
 		return true
 	}
 	for member, l := range g.Lanes() {
@@ -312,6 +337,7 @@ func (ln *launcher) ensurePrefetched(g *gangs.Gang) bool {
 	return !slices.ContainsFunc(g.Lanes(), (*lanes.Lane).Prefetching)
 }
 
+// handlePrefetched handles the result of a member's download of the checkpoint and inputs.
 func (ln *launcher) handlePrefetched(l *lanes.Lane, in msg.KeeperPrefetched) {
 	g := ln.gangs.ActiveOfRun(in.Run)
 	if g == nil || l.Run() != in.Run || !l.Prefetching() {
@@ -333,11 +359,13 @@ func (ln *launcher) handlePrefetched(l *lanes.Lane, in msg.KeeperPrefetched) {
 		ln.stopper.stop(g, gang.Preempting, "", "its last save is no longer whole on its nodes, so it waits for the upload", l)
 	case in.CheckpointDamaged && g.ResumeCheckpoint() != nil:
 		ln.probes.ScheduleStoreCheck(l.Node())
-		ln.stopper.Fail(g, failure.CheckpointUnreadable, ln.checkpoints.HandleDamageReport(g, why), l)
+		reason := ln.checkpoints.HandleDamageReport(g, why)
+		ln.stopper.Fail(g, failure.CheckpointUnreadable, reason, l)
 	case in.CheckpointUnusable && g.ResumeCheckpoint() != nil:
-		ln.stopper.checkpointRejected(g, l, why)
+		ln.stopper.handleCheckpointRejected(g, l, why)
 	default:
-		ln.stopper.Fail(g, failure.NotReady, ln.recordDownloadError(g, "failed: %s", why), l)
+		reason := ln.recordDownloadError(g, "failed: %s", why)
+		ln.stopper.Fail(g, failure.NotReady, reason, l)
 	}
 }
 
@@ -348,15 +376,17 @@ func (ln *launcher) handlePrefetchStall(g *gangs.Gang) {
 	if slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool { return l.PrefetchState() == lanes.PrefetchDone }) {
 		ln.gangs.AvoidNode(g, l.Node())
 	}
-	ln.stopper.Fail(g, failure.RanksStalled, ln.recordDownloadError(g, "on %s made no progress for %s (stall_timeout)", ln.nodes.Name(l.Node()), g.Spec().StallTimeout()), l)
+	reason := ln.recordDownloadError(g, "on %s made no progress for %s (stall_timeout)", ln.nodes.Name(l.Node()), g.Spec().StallTimeout())
+	ln.stopper.Fail(g, failure.RanksStalled, reason, l)
 }
 
-// recordDownloadError describes a failed download before the run.
+// recordDownloadError returns the message for a download that failed before the run. If the attempt resumes from a
+// checkpoint, it also records the message as the gang's checkpoint error.
 func (ln *launcher) recordDownloadError(g *gangs.Gang, format string, args ...any) string {
 	switch {
 	case g.ResumeCheckpoint() == nil:
 		return fmt.Sprintf("input download "+format, args...)
-	case g.Spec().TakesOutputs():
+	case g.Spec().HasInputsFromDependencies():
 		return ln.gangs.RecordCheckpointError(g, "input or checkpoint download "+format, args...)
 	}
 	return ln.gangs.RecordCheckpointError(g, "checkpoint download "+format, args...)

@@ -30,15 +30,16 @@ const (
 		`or grant the path with "nomad acl policy apply -namespace"; see docs/operate/templates.md#secrets`
 )
 
-// notReady handles a timeout of the start barrier. The time that Nomad took to start a lane does not count against the gang.
-func (ln *launcher) notReady(g *gangs.Gang) {
+// handleBarrierTimeout handles a timeout of the start barrier. The time that Nomad took to start a lane does not count
+// against the gang.
+func (ln *launcher) handleBarrierTimeout(g *gangs.Gang) {
 	if ln.switchTimedOut(g) {
 		return
 	}
 	for _, l := range g.Lanes() {
 		if l.StartedAt().IsZero() {
 			ln.gangs.AvoidNode(g, l.Node())
-			ln.notOpened(g, l, fmt.Errorf("its allocation did not start within %s", ln.cfg.readyTimeout(g)))
+			ln.handleNotOpened(g, l, fmt.Errorf("its allocation did not start within %s", ln.cfg.readyTimeout(g)))
 			return
 		}
 		if l.Stage() < lanes.Ready {
@@ -81,17 +82,17 @@ func (ln *launcher) rejectOutdatedKeeper(g *gangs.Gang, l *lanes.Lane) {
 	ln.stopper.Fail(g, failure.NodeUnfit, why, l)
 }
 
-// notOpened handles Nomad's failure to open a lane, as during an outage of its servers. Neither the gang nor the node
-// is at fault, but both back off to limit the attempts during the outage.
-func (ln *launcher) notOpened(g *gangs.Gang, l *lanes.Lane, err error) {
+// handleNotOpened handles Nomad's failure to open a lane, as during an outage of its servers. Neither the gang nor the
+// node is at fault, but both back off to limit the attempts during the outage.
+func (ln *launcher) handleNotOpened(g *gangs.Gang, l *lanes.Lane, err error) {
 	why := fmt.Sprintf("Nomad failed to open a lane on %s: %v", ln.nodes.Name(l.Node()), err)
 	ln.health.BackOff(l.Node(), failure.NomadPause, why)
 	ln.stopper.Fail(g, failure.NomadUnavailable, why, l)
 }
 
-// notPlaced ends an attempt with a lane that Nomad could not place. The node backs off only if Nomad could not place
-// the lanes of other templates there either.
-func (ln *launcher) notPlaced(l *lanes.Lane) {
+// handleNotPlaced ends an attempt with a lane that Nomad could not place. The node backs off only if Nomad could not
+// place the lanes of other templates there either.
+func (ln *launcher) handleNotPlaced(l *lanes.Lane) {
 	why := fmt.Sprintf("Nomad could not place the allocation on %s: %s", ln.nodes.Name(l.Node()), l.BlockedWhy())
 	kind := failure.NodeFull
 	g := ln.gangs.OfRun(l.Run())

@@ -5,9 +5,9 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/msg"
 )
 
-// ranksDone handles a keeper's report that its ranks have succeeded. If the keeper is member 0's, and the gang ends
+// handleRanksDone handles a keeper's report that its ranks have succeeded. If the keeper is member 0's, and the gang ends
 // when member 0 does, the other members are stopped.
-func (c *Core) ranksDone(l *lanes.Lane, in msg.KeeperRanksDone) {
+func (c *Core) handleRanksDone(l *lanes.Lane, in msg.KeeperRanksDone) {
 	if g := c.gangs.ActiveOfRun(in.Run); g != nil && l == g.Lanes()[0] {
 		c.gangs.MarkMemberZeroSucceeded(g)
 		for _, other := range g.Lanes() {

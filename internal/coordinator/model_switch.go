@@ -59,8 +59,8 @@ func (ln *launcher) readmitSwitched(l *lanes.Lane, in msg.KeeperAdmit) bool {
 	return true
 }
 
-// modelReady passes a lane through the start barrier only if the right model is active.
-func (ln *launcher) modelReady(l *lanes.Lane, in msg.KeeperModelReady) {
+// handleModelReady passes a lane through the start barrier only if the right model is active.
+func (ln *launcher) handleModelReady(l *lanes.Lane, in msg.KeeperModelReady) {
 	g := ln.waitingGang(l)
 	switch {
 	case !ln.lanes.RecordActiveModel(l, in.Model):
@@ -85,8 +85,8 @@ func (ln *launcher) modelReady(l *lanes.Lane, in msg.KeeperModelReady) {
 	ln.handleLaneReady(l)
 }
 
-// parkingReported stores a keeper's parking report, and reconciles the lane's recorded model with the keeper's.
-func (ln *launcher) parkingReported(l *lanes.Lane, in msg.KeeperParking) {
+// handleParkingReported stores a keeper's parking report, and reconciles the lane's recorded model with the keeper's.
+func (ln *launcher) handleParkingReported(l *lanes.Lane, in msg.KeeperParking) {
 	switch g := ln.waitingGang(l); {
 	case !ln.lanes.ObserveParking(l, in):
 	case g == nil:
@@ -96,8 +96,8 @@ func (ln *launcher) parkingReported(l *lanes.Lane, in msg.KeeperParking) {
 	}
 }
 
-// switchFailed handles a keeper's report that it could not activate a model.
-func (ln *launcher) switchFailed(l *lanes.Lane, in msg.KeeperSwitchFailed) {
+// handleSwitchFailed handles a keeper's report that it could not activate a model.
+func (ln *launcher) handleSwitchFailed(l *lanes.Lane, in msg.KeeperSwitchFailed) {
 	why := fmt.Sprintf("node %s could not switch to model %s: %s: %s", ln.nodes.Name(l.Node()), l.Model(), in.Class, in.Message)
 	if ln.lanes.HandleSwitchFailure(l, in) {
 		if g := ln.waitingGang(l); g != nil {
@@ -126,7 +126,7 @@ func (ln *launcher) failSwitch(g *gangs.Gang, l *lanes.Lane, in msg.KeeperSwitch
 		// the parked models with a broken model.
 		ln.gangs.BlameModel(g)
 		if in.Class == msg.ClassBadModel {
-			ln.stopper.templateRejected(l, "could not load model "+l.Model(), why)
+			ln.stopper.handleTemplateRejected(l, "could not load model "+l.Model(), why)
 		}
 		ln.stopper.failNotReady(l, why)
 	default:

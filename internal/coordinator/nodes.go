@@ -19,19 +19,19 @@ import (
 // notice a stopped leader about a second after it has lost the lock.
 const nodeReportTimeout = 2500 * time.Millisecond
 
-func (c *Core) driverUp(in msg.DriverUp) {
+func (c *Core) handleDriverUp(in msg.DriverUp) {
 	if n := in.Notice; n != nil {
 		in.Notice = &msg.SpotNotice{Left: n.Left, Reason: step.Clip(n.Reason)}
 	}
 	in.Problem = step.Clip(in.Problem)
-	c.exitsReported(in.UUIDs, in.Exits)
+	c.handleExitsReported(in.UUIDs, in.Exits)
 	if in.LiveLanes != nil && !c.nodes.ShutdownBy(in.UUIDs).IsZero() {
 		c.closeVanished(in.UUIDs, in.LiveLanes) // do this before the shutdown is cleared, so that the shutdown is recorded as the cause
 	}
 	c.nodes.HandleDriverUp(nodes.Driver(in))
 	c.wakeHolders(in.UUIDs...)
-	c.uploadsReported(in)
-	c.drains.driverUp(in)
+	c.handleUploadsReported(in)
+	c.drains.handleDriverUp(in)
 	c.probes.HandleDriverUp(in)
 	c.strays.Expect(in.LiveLanes)
 	if problem := cmp.Or(in.Disk.Problem, in.Problem); problem != "" {
@@ -43,8 +43,8 @@ func (c *Core) driverUp(in msg.DriverUp) {
 	}
 }
 
-// uploadsReported applies a host's list of pending uploads.
-func (c *Core) uploadsReported(in msg.DriverUp) {
+// handleUploadsReported applies a host's list of pending uploads.
+func (c *Core) handleUploadsReported(in msg.DriverUp) {
 	if len(in.UUIDs) == 0 {
 		return
 	}
@@ -125,9 +125,9 @@ func (c *Core) endFailoverGrace() {
 	}
 }
 
-// gpuFailed moves the gang that is using a failed GPU to other GPUs. The gang may still commit a checkpoint of a step
-// that all of its ranks have completed.
-func (c *Core) gpuFailed(gpu msg.GPUView) {
+// handleGPUFailure moves the gang that is using a failed GPU to other GPUs. The gang may still commit a checkpoint of a
+// step that all of its ranks have completed.
+func (c *Core) handleGPUFailure(gpu msg.GPUView) {
 	l := c.lanes.Holder(gpu.UUID)
 	if l == nil {
 		return
@@ -152,7 +152,7 @@ func (c *Core) closeVanished(uuids []string, live []gang.LaneID) {
 			const why = "its processes are gone from the node"
 			c.stopper.blameLoss(l, why)
 			c.stopper.failLost(l, why)
-			c.stopper.laneClosed(l)
+			c.stopper.handleLaneClosed(l)
 		}
 	}
 }

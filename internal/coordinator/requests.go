@@ -181,7 +181,7 @@ func (c *Core) endQuarantine(in msg.EndQuarantineRequest) error {
 	c.health.Release(func(other gang.Quarantine) bool { return other.UUID == q.UUID || q.Lane != "" && other.Lane == q.Lane })
 	if l := c.lanes.Get(q.Lane); l != nil && !l.Freed() {
 		c.lanes.MarkAllocationEnded(l)
-		c.stopper.laneClosed(l)
+		c.stopper.handleLaneClosed(l)
 	}
 	return nil
 }

@@ -144,20 +144,20 @@ func (st *stopper) vacate(g *gangs.Gang, l *lanes.Lane, why string) {
 	switch {
 	case l.Run() != g.Run(): // the gang has already left the lane
 	case l.SwitchingModel() && l.Order() == lanes.OrderNone:
-		st.laneVacated(l) // the lane is running nothing, and finishes its switch for the next gang
+		st.handleLaneVacated(l) // the lane is running nothing, and finishes its switch for the next gang
 	case g.MustKillRanks() || l.Stage() < lanes.Ready || l.WaitsForStore() && !l.Prefetching() || !st.lanes.Reusable(l):
 		st.endLane(l, why)
 	case l.Stage() == lanes.Done || l.Order() == lanes.OrderNone:
-		st.laneVacated(l)
+		st.handleLaneVacated(l)
 	default:
 		st.lanes.BeginYield(l, why)
 		st.step.AddAction(st.gangs.YieldOrder(l))
 	}
 }
 
-// laneVacated makes a lane idle once its ranks have ended the run. The gang is requeued in the same step, so it is
+// handleLaneVacated makes a lane idle once its ranks have ended the run. The gang is requeued in the same step, so it is
 // back at its old queue position when the GPUs are reassigned, and may get its lanes back.
-func (st *stopper) laneVacated(l *lanes.Lane) {
+func (st *stopper) handleLaneVacated(l *lanes.Lane) {
 	switch {
 	case l.Gang() == "":
 	case st.lanes.Vacate(l):
@@ -197,7 +197,7 @@ func (st *stopper) finish(g *gangs.Gang) {
 		switch {
 		case l.Run() != g.Run(): // its member finished early
 		case st.lanes.Reusable(l):
-			st.laneVacated(l)
+			st.handleLaneVacated(l)
 		default:
 			st.endLane(l, "gang finished")
 		}
@@ -279,7 +279,7 @@ func (st *stopper) end(g *gangs.Gang, outcome gang.State, why string) {
 		st.queue.WaiveWriters(g)
 		st.stats.RecordEnd(g)
 		st.retention.Add(g)
-		st.warmups.ended(g)
+		st.warmups.handleGangEnd(g)
 	}
 }
 

@@ -35,7 +35,7 @@ func (w *warmupAdapter) track(g *gangs.Gang) {
 	}
 }
 
-func (w *warmupAdapter) ended(g *gangs.Gang) {
+func (w *warmupAdapter) handleGangEnd(g *gangs.Gang) {
 	if isWarmupExample(g) {
 		w.planner.RecordSuccess(g.Spec())
 	}
@@ -46,7 +46,7 @@ func isWarmupExample(g *gangs.Gang) bool {
 	return g.State() == gang.Succeeded && !g.IsOrdinaryProgram()
 }
 
-func (w *warmupAdapter) submitted(in msg.WarmupsSubmitted) {
+func (w *warmupAdapter) recordSubmission(in msg.WarmupsSubmitted) {
 	if in.Err == nil {
 		w.planner.RecordSubmission(in.Model, "")
 		return

@@ -71,8 +71,8 @@ func (d Dependency) Attribute() string {
 // InPipeline reports whether s is an array or has dependencies.
 func (s Spec) InPipeline() bool { return s.Array != "" || len(s.After) > 0 }
 
-// TakesOutputs reports whether s receives the output of a dependency.
-func (s *Spec) TakesOutputs() bool {
+// HasInputsFromDependencies reports whether s receives the output of a dependency.
+func (s *Spec) HasInputsFromDependencies() bool {
 	return slices.ContainsFunc(s.After, func(d Dependency) bool { return d.Input != "" })
 }
 

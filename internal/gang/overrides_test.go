@@ -10,23 +10,29 @@ func TestOverridePolicy(t *testing.T) {
 	args := &Overrides{Args: []string{}}
 	allowsArgs := &OverridePolicy{Allow: []string{OverrideArgs}}
 	for name, c := range map[string]struct {
-		policy  *OverridePolicy
-		spec    Spec
-		refused string
-		reuse   Reuse
+		policy       *OverridePolicy
+		spec         Spec
+		refusedField string // empty if the gang is admitted
+		reuse        Reuse
 	}{
-		"no overrides":     {policy: allowsArgs, spec: Spec{Reuse: ReuseAny}, reuse: ReuseAny},
-		"allowed":          {policy: allowsArgs, spec: Spec{Overrides: args, Reuse: ReuseTenant}, reuse: ReuseNever},
-		"listed tenant":    {policy: &OverridePolicy{Allow: allowsArgs.Allow, Tenants: []string{"a"}}, spec: Spec{Tenant: "a", Overrides: args}, reuse: ReuseNever},
-		"unlisted tenant":  {policy: &OverridePolicy{Allow: allowsArgs.Allow, Tenants: []string{"a"}}, spec: Spec{Tenant: "b", Overrides: args}, refused: "args"},
-		"no opt-in":        {spec: Spec{Overrides: args}, refused: "args"},
-		"another override": {policy: allowsArgs, spec: Spec{Overrides: &Overrides{Command: "x"}}, refused: "command"},
-		"shared lane":      {policy: allowsArgs, spec: Spec{Overrides: args, Reuse: ReuseAny}, refused: "reuse", reuse: ReuseAny},
+		"no overrides":                 {policy: allowsArgs, spec: Spec{Reuse: ReuseAny}, reuse: ReuseAny},
+		"allowed":                      {policy: allowsArgs, spec: Spec{Overrides: args, Reuse: ReuseTenant}, reuse: ReuseNever},
+		"listed tenant":                {policy: &OverridePolicy{Allow: allowsArgs.Allow, Tenants: []string{"a"}}, spec: Spec{Tenant: "a", Overrides: args}, reuse: ReuseNever},
+		"unlisted tenant":              {policy: &OverridePolicy{Allow: allowsArgs.Allow, Tenants: []string{"a"}}, spec: Spec{Tenant: "b", Overrides: args}, refusedField: "args"},
+		"template without a policy":    {spec: Spec{Overrides: args}, refusedField: "args"},
+		"override that is not allowed": {policy: allowsArgs, spec: Spec{Overrides: &Overrides{Command: "x"}}, refusedField: "command"},
+		"overrides with reuse = any":   {policy: allowsArgs, spec: Spec{Overrides: args, Reuse: ReuseAny}, refusedField: "reuse", reuse: ReuseAny},
 	} {
 		refused := new(RefusedError)
-		err := c.policy.Admit(&c.spec, true)
-		if errors.As(err, &refused) != (c.refused != "") || refused.Field != c.refused || c.spec.Reuse != c.reuse {
-			t.Errorf("%s: got %v and reuse %q, want field %q refused and reuse %q", name, err, c.spec.Reuse, c.refused, c.reuse)
+		const resettable = true
+		err := c.policy.Admit(&c.spec, resettable)
+		isRefused := errors.As(err, &refused)
+		wantRefused := c.refusedField != ""
+		if isRefused != wantRefused || refused.Field != c.refusedField {
+			t.Errorf("%s: Admit = %v, want refused = %t with field %q", name, err, wantRefused, c.refusedField)
+		}
+		if c.spec.Reuse != c.reuse {
+			t.Errorf("%s: Admit set reuse to %q, want %q", name, c.spec.Reuse, c.reuse)
 		}
 	}
 }

@@ -6,8 +6,8 @@ import (
 )
 
 // CheckScheduler returns a warning for each Nomad scheduler setting that can harm gangs, with the command that
-// changes it. Lanes do not preempt each other, but higher-priority jobs may preempt them. Lanes are batch jobs, so
-// they may also preempt lower-priority jobs.
+// changes it. Lanes do not preempt each other, but higher-priority jobs may preempt lanes. Lanes are batch jobs, so
+// enabling preemption for the batch scheduler also lets lanes preempt lower-priority jobs.
 func (c *Client) CheckScheduler(ctx context.Context) (warnings []string, err error) {
 	opts, cancel := queryOptions(ctx, requestTimeout)
 	defer cancel()

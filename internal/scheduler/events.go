@@ -40,7 +40,7 @@ func (ev NodeSet) apply(e *Engine) error {
 	e.state.Calendar.SetNode(n)
 	e.state.Windows.Schedule(n, e.state.Now)
 	after := n.Remaining(cluster.Usable)
-	e.nodesChanged(n.Usable().Count() < gpus || old != nil && (after.CPUMHz < before.CPUMHz || after.MemoryMiB < before.MemoryMiB))
+	e.handleNodesChange(n.Usable().Count() < gpus || old != nil && (after.CPUMHz < before.CPUMHz || after.MemoryMiB < before.MemoryMiB))
 	e.state.Step.Evacuate = e.state.Step.Evacuate || state.MustLeave(n)
 	return nil
 }
@@ -52,12 +52,13 @@ func (ev NodeGone) apply(e *Engine) error {
 	}
 	e.state.Calendar.RemoveNode(n)
 	e.state.Windows.RemoveNode(ev.ID)
-	e.nodesChanged(true)
+	e.handleNodesChange(true)
 	return nil
 }
 
-// nodesChanged updates derived state after a change to the usable nodes. lost is set if the change may have removed capacity.
-func (e *Engine) nodesChanged(lost bool) {
+// handleNodesChange updates derived state after a change to the usable nodes. lost is set if the change may have
+// removed capacity.
+func (e *Engine) handleNodesChange(lost bool) {
 	e.state.Ledger.SetCapacity(e.state.Capacity())
 	e.applyDefaultRequire()
 	e.state.Cache.Invalidate(state.UntilNodes)

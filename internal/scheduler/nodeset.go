@@ -31,7 +31,7 @@ type Restrict struct {
 
 func (ev DefineSet) apply(e *Engine) error {
 	e.state.Cluster.DefineSubset(cluster.SubsetSpec(ev))
-	e.nodesChanged(true)
+	e.handleNodesChange(true)
 	return nil
 }
 
@@ -39,7 +39,7 @@ func (ev UpdateSet) apply(e *Engine) error {
 	if !e.state.Cluster.UpdateSubset(ev.Name, ev.Add, ev.Remove) {
 		return fmt.Errorf("update node set %q: %w", ev.Name, ErrUnknown)
 	}
-	e.nodesChanged(true)
+	e.handleNodesChange(true)
 	return nil
 }
 
@@ -60,7 +60,7 @@ func (ev DeleteSet) apply(e *Engine) error {
 		keep(&p.Target.Size)
 	}
 	e.state.Cluster.DeleteSubset(ev.Name, inUse)
-	e.nodesChanged(true)
+	e.handleNodesChange(true)
 	return nil
 }
 

@@ -23,7 +23,7 @@ func (ev Reconfigure) apply(e *Engine) error {
 	order.DropStaleOvertaking(e.state)
 	e.refreshModelTimes()
 	e.state.Step.Reconfigured = true
-	e.nodesChanged(false)
+	e.handleNodesChange(false)
 	return nil
 }
 

@@ -129,7 +129,7 @@ func keeperInput(from msg.Keeper, r *linkpb.KeeperReport) msg.Input {
 	case *linkpb.KeeperReport_Admit:
 		m := r.Admit
 		return msg.KeeperAdmit{Keeper: from, Address: m.Address, State: keeperState(m.State),
-			Run: runOf(m.Gang, m.Attempt), Term: link.TermOf(m.Fence), Protocol: int(m.Protocol), Resets: m.Resets, WritesVolume: m.WritesVolume, Ports: m.Ports,
+			Run: runOf(m.Gang, m.Attempt), Term: link.TermOf(m.Fence), Protocol: int(m.Protocol), CanReset: m.Resets, WritesVolume: m.WritesVolume, Ports: m.Ports,
 			LocalHost: m.LocalHost, RendezvousPort: int(m.RendezvousPort),
 			Submission: m.Submission, StopTimeout: programWait(m.StopTimeoutMillis)}
 	case *linkpb.KeeperReport_Ready:
@@ -450,7 +450,7 @@ func runOrder(a *msg.StartRun, blobURL string) *linkpb.Run {
 	}
 	run.KeepFinalCheckpoint = a.KeepFinalCheckpoint
 	run.CheckpointsArePartialOutput = a.CheckpointsArePartialOutput
-	run.Resumes = a.Resumes
+	run.Resumes = a.HasCheckpointBlock
 	if a.Checkpoint != (gang.CheckpointOptions{}) {
 		run.CheckpointOptions = gang.Encode(a.Checkpoint)
 	}

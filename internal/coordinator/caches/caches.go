@@ -147,8 +147,8 @@ func (n *Caches) Observe(in msg.CacheReported) (full bool) {
 	return full
 }
 
-// StageDownloads orders downloads, and calls fail for gangs that cannot get their weights. It does nothing while a new leader
-// is reconciling, because the transfers in progress are not known yet.
+// StageDownloads orders downloads, and calls fail for gangs that cannot get their weights. It does nothing while a new
+// leader is reconciling, because the transfers in progress are not known yet.
 func (n *Caches) StageDownloads(fail func(id gang.ID, why string)) {
 	if !n.step.Deciding() {
 		return

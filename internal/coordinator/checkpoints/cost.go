@@ -50,7 +50,8 @@ func (m *Manager) measureUpload(g *tracked, s *saving) {
 	m.gangs.SetSaveCost(g.Gang, g.saveCost(s))
 }
 
-// ReportToEngine reports a running attempt's newest checkpoint, if any, to the engine, with the expected cost of the next one.
+// ReportToEngine reports a running attempt's newest checkpoint, if any, to the engine, with the expected cost of the
+// next one.
 func (m *Manager) ReportToEngine(g *gangs.Gang) { m.reportCheckpoint(g, g.NewestCheckpoint()) }
 
 func (m *Manager) reportCheckpoint(g *gangs.Gang, s *gang.Saved) {

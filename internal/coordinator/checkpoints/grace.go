@@ -179,8 +179,8 @@ func (m *Manager) MigrateOffStraggler(target *gangs.Gang, why string) bool {
 	return true
 }
 
-// HandleGPUFailure fails an attempt because a GPU of lane l has failed. If a checkpoint is being uploaded, it first waits up
-// to GPUFailureGrace for the checkpoint to become durable.
+// HandleGPUFailure fails an attempt because a GPU of lane l has failed. If a checkpoint is being uploaded, it first
+// waits up to GPUFailureGrace for the checkpoint to become durable.
 func (m *Manager) HandleGPUFailure(target *gangs.Gang, l *lanes.Lane, why string) {
 	g := m.track(target)
 	switch {

@@ -92,7 +92,7 @@ func (m *Manager) savedLocally(g *tracked) {
 	cause := g.grace.stop.Cause
 	m.gangs.RecordLocalSave(g.Gang, s.saved, cause == scheduler.Moved || cause == scheduler.Resized || cause == CauseStraggler)
 	m.uploading[g.ID()] = g
-	m.saveSucceeded(g, s)
+	m.handleSaveSucceeded(g, s)
 	m.endGrace(g, g.stopMode())
 }
 
@@ -192,7 +192,8 @@ func (u *upload) needsLookup(now time.Time) bool {
 	return (unknown || allStored) && !u.lookingUp && !now.Before(u.nextLookup)
 }
 
-// HandleLocalCommitResult applies the response to a CommitLocal. A node may be silent for lostAfter before its part counts as lost.
+// HandleLocalCommitResult applies the response to a CommitLocal. A node may be silent for lostAfter before its part
+// counts as lost.
 func (m *Manager) HandleLocalCommitResult(in msg.LocalCommitted, lostAfter func(*gangs.Gang) time.Duration) {
 	g := m.uploading[in.Gang]
 	if g == nil {
@@ -217,7 +218,7 @@ func (m *Manager) HandleLocalCommitResult(in msg.LocalCommitted, lostAfter func(
 			u.parts[member].seenAt = m.step.Now()
 		}
 	case len(in.Missing) == 0:
-		m.localSaveUploaded(g, save)
+		m.handleLocalSaveUploaded(g, save)
 	default:
 		limit := max(lostAfter(g.Gang), gangs.MinUploadSilence)
 		if member := u.recordMissing(in.Missing, m.step.Now().Add(-limit)); member >= 0 {
@@ -235,10 +236,10 @@ func (u *upload) recordMissing(missing []int, seenBefore time.Time) int {
 	return slices.IndexFunc(u.parts, func(p uploadedPart) bool { return !p.stored && !p.seenAt.After(seenBefore) })
 }
 
-func (m *Manager) localSaveUploaded(g *tracked, save gang.LocalSave) {
+func (m *Manager) handleLocalSaveUploaded(g *tracked, save gang.LocalSave) {
 	m.gangs.MarkLocalSaveCommitted(g.Gang, save.Saved)
 	m.gangs.SetUploadTime(g.Gang, g.sinceEndOf(save.Attempt, m.step.Now()))
-	m.uploadEnded(g)
+	m.handleUploadEnded(g)
 }
 
 // sinceEndOf returns the time since an attempt ended, or 0 if the record no longer has the attempt.
@@ -259,10 +260,10 @@ func (m *Manager) abandonLocalSave(g *tracked, save gang.LocalSave, why string) 
 	if needed {
 		m.recordFallback(g.Gang, save.Saved, why)
 	}
-	m.uploadEnded(g)
+	m.handleUploadEnded(g)
 }
 
-func (m *Manager) uploadEnded(g *tracked) {
+func (m *Manager) handleUploadEnded(g *tracked) {
 	m.step.Gangs.Wake(g.ID()) // the gang's periodic checkpoints were waiting for the upload
 	m.step.Notify(g.ID())
 	m.queue.ReportCheckpointChange(g.Gang)

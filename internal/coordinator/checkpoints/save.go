@@ -218,7 +218,8 @@ func (m *Manager) retrySave(g *tracked) {
 	g.saveAt = m.step.Now().Add(saveBackoff)
 }
 
-// HandleShardsSaved records a member's shards. Once all are durable, it orders member 0 to commit them, unless the save is local.
+// HandleShardsSaved records a member's shards. Once all are durable, it orders member 0 to commit them, unless the save
+// is local.
 func (m *Manager) HandleShardsSaved(l *lanes.Lane, in msg.KeeperSaved) {
 	g, s := m.savingOf(in.Run, in.Step)
 	if g == nil || l.Member() >= len(s.shards) || s.phase == saveCommitting {
@@ -269,14 +270,14 @@ func (m *Manager) HandleCommitResult(in msg.KeeperCommitted) {
 	}
 	g.saving = nil
 	m.measureUpload(g, s)
-	m.saveSucceeded(g, s)
+	m.handleSaveSucceeded(g, s)
 	if g.grace != nil && (s.isLast || g.grace.is(gracePatient) || g.grace.is(graceGPUFailed)) {
 		m.endGrace(g, scheduler.Graceful)
 	}
 }
 
-// saveSucceeded handles a save that is committed or complete locally, and schedules the next one.
-func (m *Manager) saveSucceeded(g *tracked, s *saving) {
+// handleSaveSucceeded handles a save that is committed or complete locally, and schedules the next one.
+func (m *Manager) handleSaveSucceeded(g *tracked, s *saving) {
 	pause := savePauseFactor * m.step.Now().Sub(s.doneAt)
 	g.saveAt = s.began.Add(g.saveEvery())
 	if s.barrier != nil && !s.barrier.unrequested() {

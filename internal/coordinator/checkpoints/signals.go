@@ -62,8 +62,8 @@ func (m *Manager) markSignalSucceeded(g *tracked) {
 	}
 }
 
-// RestartIfKilledBySignal ends an attempt in which a checkpoint signal has killed a rank, and reports whether it did. The other
-// ranks fail only as a consequence, so their failures spend no retry.
+// RestartIfKilledBySignal ends an attempt in which a checkpoint signal has killed a rank, and reports whether it did.
+// The other ranks fail only as a consequence, so their failures spend no retry.
 func (m *Manager) RestartIfKilledBySignal(target *gangs.Gang) bool {
 	if m.peek(target).killedBy == 0 || m.InGrace(target) && !m.SavingOnRequest(target) {
 		return false

@@ -116,7 +116,7 @@ func (s *Store) RecordResult(now time.Time, uuid string, id uint64, err string) 
 	case id != h.pendingID || id == 0:
 	case err == "":
 		*h = storeHost{uuid: uuid, due: now.Add(StoreCheckEvery)}
-		s.passed(id)
+		s.recordPass(id)
 	default:
 		if h.err == "" {
 			h.firstFailureID = s.lastID
@@ -135,8 +135,8 @@ func (s *Store) RecordResult(now time.Time, uuid string, id uint64, err string) 
 	return ""
 }
 
-// passed records a successful check. It makes the failing hosts due again, because the store is now known to work.
-func (s *Store) passed(id uint64) {
+// recordPass records a successful check. It makes the failing hosts due again, because the store is now known to work.
+func (s *Store) recordPass(id uint64) {
 	s.lastPassed = max(s.lastPassed, id)
 	for _, h := range s.hosts {
 		if h.err != "" && !h.excluded && h.pendingID == 0 && id > h.firstFailureID {

@@ -46,8 +46,8 @@ func (e *Estimator) ReportLoads() {
 // Expire deletes the history that is older than before.
 func (e *Estimator) Expire(before time.Time) { e.history.Expire(before) }
 
-// WithEstimates returns the specification with learned values for the times that it omits. It also drops a max_run that is
-// only the tier's default. That value says nothing about the gang, but the engine would use it as the gang's
+// WithEstimates returns the specification with learned values for the times that it omits. It also drops a max_run that
+// is only the tier's default. That value says nothing about the gang, but the engine would use it as the gang's
 // estimate.
 func (e *Estimator) WithEstimates(spec *gang.Spec) *gang.Spec {
 	spec = e.history.WithEstimates(spec)
@@ -58,8 +58,8 @@ func (e *Estimator) WithEstimates(spec *gang.Spec) *gang.Spec {
 	return spec
 }
 
-// RecordLoadTime records a lane's load time. Call it once the lane has accepted a run, because only then is it known whether
-// the ranks speak the runner protocol. Without that protocol no weights stay loaded, so the time is ignored.
+// RecordLoadTime records a lane's load time. Call it once the lane has accepted a run, because only then is it known
+// whether the ranks speak the runner protocol. Without that protocol no weights stay loaded, so the time is ignored.
 func (e *Estimator) RecordLoadTime(g *gangs.Gang, took time.Duration) {
 	if took > 0 && !g.IsOrdinaryProgram() {
 		e.observe(g, timings.Load, took)
@@ -92,7 +92,8 @@ func (e *Estimator) RecordSaveTime(g *gangs.Gang, took time.Duration) {
 	}
 }
 
-// RecordRunTime records the run time of a successful gang. It reports whether that gave the gang's timing class its first estimate.
+// RecordRunTime records the run time of a successful gang. It reports whether that gave the gang's timing class its
+// first estimate.
 func (e *Estimator) RecordRunTime(g *gangs.Gang) bool {
 	class := timings.ClassOf(g.Spec())
 	before := e.history.Estimate(class)

@@ -11,8 +11,8 @@ import (
 
 const avoidanceSweepEvery = 5 * time.Second
 
-// AvoidNode records a node on which the current attempt failed. updateNodePreferences decides the effect on the next attempt,
-// once the cause is final.
+// AvoidNode records a node on which the current attempt failed. updateNodePreferences decides the effect on the next
+// attempt, once the cause is final.
 func (t *Table) AvoidNode(g *Gang, node string) {
 	t.edit(g).Avoid = gang.AddAvoided(g.rec.Avoid, node)
 	if !slices.Contains(g.blamedNodes, node) {

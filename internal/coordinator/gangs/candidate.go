@@ -12,8 +12,8 @@ import (
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// New returns a candidate, which is a gang that is not accepted yet. SetMemberShape, AssignUser, InheritCheckpoints and Expand
-// complete it in memory, and Queue.Add stores it.
+// New returns a candidate, which is a gang that is not accepted yet. SetMemberShape, AssignUser, InheritCheckpoints and
+// Expand complete it in memory, and Queue.Add stores it.
 func New(spec gang.Spec, seq uint64, now time.Time) *Gang {
 	spec.Version = gang.SchemaVersion
 	spec.Model = cmp.Or(spec.Model, spec.Template) // without a model, the template's name stands for it

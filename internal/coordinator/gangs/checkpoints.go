@@ -132,8 +132,8 @@ func (t *Table) RecordCheckpointVerification(g *Gang, attempt int) {
 // DisableResizing confines a gang to the size at which it saved its checkpoint.
 func (t *Table) DisableResizing(g *Gang) { t.edit(g).FixedSize = true }
 
-// RecordCheckpointRejection records that a node rejected the checkpoint, and reports whether the checkpoint was removed as a
-// result. Otherwise the gang tries another node.
+// RecordCheckpointRejection records that a node rejected the checkpoint, and reports whether the checkpoint was removed
+// as a result. Otherwise the gang tries another node.
 func (t *Table) RecordCheckpointRejection(g *Gang, s gang.Saved, node string) (removed bool) {
 	r := t.edit(g)
 	removed = r.Reject(s, node, slices.Contains(g.refusedNodes, node))

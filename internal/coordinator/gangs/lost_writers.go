@@ -24,8 +24,8 @@ func (q *Queue) LostWriterWait(g *Gang) time.Duration {
 	return q.engine.Tier(g.Tier()).LostWriterWait
 }
 
-// HoldForLostWriter delays a gang's restart until the lost writer is confirmed to have stopped, the wait expires, or a user
-// waives it.
+// HoldForLostWriter delays a gang's restart until the lost writer is confirmed to have stopped, the wait expires, or a
+// user waives it.
 func (q *Queue) HoldForLostWriter(g *Gang, writer gang.LostWriter) {
 	q.setLostWriters(g, append(slices.Clip(g.rec.LostWriters), writer))
 }

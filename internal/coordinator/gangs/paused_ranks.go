@@ -16,7 +16,8 @@ const resumeGrace = 5 * time.Minute
 // seenInterval is how often RecordRunning writes the record. It limits the run time that DeductPause can mistake for a pause.
 const seenInterval = 5 * time.Minute
 
-// EndPause ends a member's pause, and deducts it from the run time. Overlapping pauses of several members are deducted once.
+// EndPause ends a member's pause, and deducts it from the run time. Overlapping pauses of several members are deducted
+// once.
 func (t *Table) EndPause(g *Gang, pausedAt time.Time) {
 	now := t.step.Now()
 	times := &t.edit(g).Times

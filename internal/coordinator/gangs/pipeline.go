@@ -207,7 +207,7 @@ func (x *Index) CheckInputs(g *Gang) error {
 
 // PipelineRun returns the array index and inputs of a gang, or nil if it has neither.
 func (x *Index) PipelineRun(g *Gang) *gang.PipelineRun {
-	if g.rec.Array == nil && !g.spec.TakesOutputs() {
+	if g.rec.Array == nil && !g.spec.HasInputsFromDependencies() {
 		return nil
 	}
 	run := &gang.PipelineRun{Array: g.rec.Array, Inputs: make(map[string][]gang.InputPart)}

@@ -101,7 +101,7 @@ func (x *pipelineIndex) revisit(g *Gang) {
 	}
 }
 
-func (x *pipelineIndex) ended(g *Gang) {
+func (x *pipelineIndex) recordEnd(g *Gang) {
 	x.countDependent(g, -1)
 	x.revisit(g)
 	x.revisitDependents(g.rec.ID)
@@ -134,8 +134,8 @@ func (x *pipelineIndex) remove(g *Gang) {
 	}
 }
 
-// MustStayInConsul reports whether an ended gang must stay in Consul. It must while it is part of an unfinished pipeline, or
-// its webhook event is not stored yet.
+// MustStayInConsul reports whether an ended gang must stay in Consul. It must while it is part of an unfinished
+// pipeline, or its webhook event is not stored yet.
 func (x *Index) MustStayInConsul(g *Gang) bool {
 	return x.unannounced[g.groupID()] || x.InLivePipeline(g)
 }

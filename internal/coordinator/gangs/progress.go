@@ -58,7 +58,8 @@ func (t *Table) ObserveStage(l *lanes.Lane, in msg.KeeperStage) {
 	}
 }
 
-// RecordRankStep records that a rank has completed a step out of totalSteps, and reports whether the slowest rank has advanced.
+// RecordRankStep records that a rank has completed a step out of totalSteps, and reports whether the slowest rank has
+// advanced.
 func (t *Table) RecordRankStep(g *Gang, totalSteps int, in msg.RankStep) bool {
 	g.stepsByRank[in.Rank] = in.I
 	t.RecordFastestStep(g, in.I, in.Took())
@@ -80,8 +81,8 @@ func (t *Table) RecordRankStep(g *Gang, totalSteps int, in msg.RankStep) bool {
 	return true
 }
 
-// RecordFastestStep records the fastest rank's step, and updates the step time. work is the time that the rank spent on the
-// step, excluding its waits for other ranks.
+// RecordFastestStep records the fastest rank's step, and updates the step time. work is the time that the rank spent on
+// the step, excluding its waits for other ranks.
 func (t *Table) RecordFastestStep(g *Gang, done int, work time.Duration) {
 	if done <= g.fastestStep {
 		return
@@ -124,7 +125,8 @@ func (t *Table) ClaimFirstStep(g *Gang) (first bool) {
 	return first
 }
 
-// MarkOrdinaryProgram records that the ranks report no steps. Saves count as steps instead, from the newest checkpoint on.
+// MarkOrdinaryProgram records that the ranks report no steps. Saves count as steps instead, from the newest checkpoint
+// on.
 func (t *Table) MarkOrdinaryProgram(g *Gang) {
 	g.ordinary = true
 	if s := g.rec.NewestCheckpoint(); s != nil {

@@ -31,7 +31,8 @@ func (t *Table) AddResult(g *Gang, member int, in msg.KeeperResult) {
 	}
 }
 
-// RecordProgramSuccess records that a member's ordinary program has succeeded. The success counts even if the attempt is being stopped.
+// RecordProgramSuccess records that a member's ordinary program has succeeded. The success counts even if the attempt
+// is being stopped.
 func (t *Table) RecordProgramSuccess(g *Gang, member int, in msg.KeeperResult) {
 	if slices.Contains(g.rec.Exited, member) || g.rec.State == gang.Finishing || !g.rec.State.Placed() {
 		return

@@ -48,7 +48,8 @@ func (t *Table) Stop(g *Gang, to, target gang.State, why string, culprit *lanes.
 	return true
 }
 
-// RecordPreemption records the cause of a preemption in the attempt that has just ended, and reports whether there is such an attempt.
+// RecordPreemption records the cause of a preemption in the attempt that has just ended, and reports whether there is
+// such an attempt.
 func (t *Table) RecordPreemption(g *Gang, stop scheduler.Stop, mode scheduler.Mode) bool {
 	a := t.edit(g).EndedAttempt()
 	if a != nil {

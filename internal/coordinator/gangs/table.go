@@ -62,7 +62,7 @@ func (t *Table) End(g *Gang, outcome gang.State, why string) bool {
 	g.cause = causeKnown
 	g.lanes = nil
 	t.eraseSecrets(g)
-	t.pipelines.ended(g)
+	t.pipelines.recordEnd(g)
 	t.recordEnding(g)
 	t.liveTotal--
 	t.live[r.Tenant]--

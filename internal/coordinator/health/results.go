@@ -24,8 +24,8 @@ const (
 	tenantPercent = 1
 )
 
-// HandleWrongResults decides whether to quarantine the GPUs that computed a gang's wrong results, and reports whether they
-// are now quarantined. It quarantines all or none, because any of them may be the faulty one.
+// HandleWrongResults decides whether to quarantine the GPUs that computed a gang's wrong results, and reports whether
+// they are now quarantined. It quarantines all or none, because any of them may be the faulty one.
 func (j *Judge) HandleWrongResults(g *gangs.Gang, uuids []string, why string) bool {
 	proposed := j.proposedQuarantines(g, uuids, why)
 	if !j.withinTenantLimit(g.Tenant(), proposed) {

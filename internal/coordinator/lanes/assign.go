@@ -69,7 +69,8 @@ func (p *Pool) Reuse(l *Lane, g Gang, member int) {
 	}
 }
 
-// ResetsBetweenGangs reports whether the keeper removes all processes and files after each gang, and prepares the lane again for the next.
+// ResetsBetweenGangs reports whether the keeper removes all processes and files after each gang, and prepares the lane
+// again for the next.
 func (l *Lane) ResetsBetweenGangs() bool { return l.rec.Profile != "" }
 
 // RunCleared records that the keeper has ended the run, and removed its files.

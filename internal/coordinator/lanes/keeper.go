@@ -72,7 +72,7 @@ func (p *Pool) connect(l *Lane, in msg.KeeperAdmit) {
 	l.conn = keeperConn{state: connUp, since: p.step.Now(), resumed: in.Run.Gang != "" && in.Run == l.Run()}
 	l.address = in.Address
 	l.protocol = in.Protocol
-	l.canReset = in.Resets
+	l.canReset = in.CanReset
 	l.lastRun = msg.Run{}
 	l.ports = in.Ports
 	l.stopTimeout = in.StopTimeout

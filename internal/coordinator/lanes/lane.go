@@ -50,7 +50,7 @@ type Lane struct {
 	conn            keeperConn
 	address         string
 	protocol        int               // 0 until the keeper has connected in this term
-	canReset        bool              // the keeper's msg.KeeperAdmit.Resets
+	canReset        bool              // the keeper's msg.KeeperAdmit.CanReset
 	ports           map[string]uint32 // the gang's ports, keyed by label
 	leaseEnd        time.Time         // when the keeper will have stopped the run by itself; zero if it has no lease
 	lastRun         msg.Run           // the keeper's last run, if it was idle when it connected

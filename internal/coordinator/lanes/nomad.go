@@ -169,7 +169,8 @@ func (p *Pool) MarkJobUnlisted(l *Lane) {
 	p.Retire(l)
 }
 
-// MarkAllocationEnded records that the lane's release need no longer wait for Nomad, usually because Nomad counts its GPUs as free.
+// MarkAllocationEnded records that the lane's release need no longer wait for Nomad, usually because Nomad counts its
+// GPUs as free.
 func (p *Pool) MarkAllocationEnded(l *Lane) {
 	l.terminal = true
 	p.Retire(l)

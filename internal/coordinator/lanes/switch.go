@@ -139,14 +139,15 @@ func (p *Pool) MarkAwaitingModel(l *Lane, timeout time.Duration) {
 // MarkOrderLost records that a reconnected keeper has no order to run.
 func (p *Pool) MarkOrderLost(l *Lane) { l.order = OrderNone }
 
-// RecordActiveModel records the keeper's active model. It reports false if a switch order in flight will change the model again.
+// RecordActiveModel records the keeper's active model. It reports false if a switch order in flight will change the
+// model again.
 func (p *Pool) RecordActiveModel(l *Lane, model string) bool {
 	l.parking.active = model
 	return len(l.parking.unconfirmed) == 0
 }
 
-// HandleSwitchFailure applies a keeper's report of a failed switch. It returns false if the report is stale, because a later
-// order will get its own response.
+// HandleSwitchFailure applies a keeper's report of a failed switch. It returns false if the report is stale, because a
+// later order will get its own response.
 func (p *Pool) HandleSwitchFailure(l *Lane, in msg.KeeperSwitchFailed) bool {
 	if in.Closing {
 		p.Retire(l)

@@ -19,7 +19,8 @@ type togetherState struct {
 	broken bool
 }
 
-// LoadGroup returns the lane's place among the lanes that share its model. It is zero unless the template has load_together.
+// LoadGroup returns the lane's place among the lanes that share its model. It is zero unless the template has
+// load_together.
 func (l *Lane) LoadGroup() gang.LoadedTogether { return l.rec.Together }
 
 // LoadTogether records that new lanes, in the order of their members, will share one model.

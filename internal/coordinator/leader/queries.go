@@ -130,8 +130,8 @@ func (l *Loop) Nodes(ctx context.Context, only ...string) ([]client.NodeStatus, 
 	return nodes, err
 }
 
-// CheckOwnership returns an error if the lane, or any of the GPUs, is known to belong to a different node. node is a name or a
-// Nomad node ID. An agent that does not lead returns nil: it knows no owners, and acts on no reports.
+// CheckOwnership returns an error if the lane, or any of the GPUs, is known to belong to a different node. node is a
+// name or a Nomad node ID. An agent that does not lead returns nil: it knows no owners, and acts on no reports.
 func (l *Loop) CheckOwnership(ctx context.Context, node string, lane gang.LaneID, uuids []string) error {
 	mismatch, err := readCoreAs(ctx, l, (*term).reserveNodeReply, func(v coordinator.View) string { return v.NotOwned(node, lane, uuids) })
 	switch {

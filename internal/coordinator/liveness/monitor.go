@@ -84,8 +84,8 @@ func (m *Monitor) SuspectMember(g *gangs.Gang) *lanes.Lane {
 	return nil
 }
 
-// HasCurrentReports reports whether the leader has current reports from any unfinished member. If it has none, the gang may be
-// progressing or done, so no deadline can be applied to it.
+// HasCurrentReports reports whether the leader has current reports from any unfinished member. If it has none, the gang
+// may be progressing or done, so no deadline can be applied to it.
 func (m *Monitor) HasCurrentReports(g *gangs.Gang) bool {
 	return slices.ContainsFunc(g.Lanes(), func(l *lanes.Lane) bool {
 		return g.HasUnfinishedMemberOn(l) && !l.Replaying(m.step.Now()) && m.silentSince(l).IsZero()

@@ -51,8 +51,8 @@ type (
 		// complete checkpoint directories as partial output. Otherwise it omits the files that are in the newest
 		// checkpoint.
 		CheckpointsArePartialOutput bool
-		// Resumes means that the gang has a checkpoint block.
-		Resumes bool
+		// HasCheckpointBlock means that the gang has a checkpoint block.
+		HasCheckpointBlock bool
 		// LostAfter and MaxRun are the limits that the keeper applies while it has no leader.
 		LostAfter, MaxRun time.Duration
 		// Accepted is when the gang was accepted, in Unix milliseconds. It determines the location of the gang's logs.

@@ -94,8 +94,8 @@ type (
 
 		// Protocol is the keeper's version of the link protocol.
 		Protocol int
-		// Resets is true if the keeper can reset its lane after a gang with overrides, and then be admitted again.
-		Resets       bool
+		// CanReset is true if the keeper can reset its lane after a gang with overrides, and then be admitted again.
+		CanReset     bool
 		WritesVolume bool
 		// LocalHost is true if the keeper found no writable network file system on its host.
 		LocalHost bool
@@ -329,7 +329,8 @@ type KeeperPrefetched struct {
 	Run Run
 	// Err is empty if the checkpoint is on the node.
 	Err string
-	// CheckpointUnusable means that this attempt cannot use the checkpoint. CheckpointDamaged means that this node found it missing or corrupt.
+	// CheckpointUnusable means that this attempt cannot use the checkpoint. CheckpointDamaged means that this node
+	// found it missing or corrupt.
 	CheckpointUnusable, CheckpointDamaged bool
 	// BadInput means that the output of a dependency is missing or corrupt.
 	BadInput bool

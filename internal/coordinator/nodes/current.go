@@ -1,7 +1,7 @@
 package nodes
 
-// LiveNodeWithGPUs returns the ID of the live node that has one of the GPUs, or "". If there are several, it returns the one
-// that Nomad updated last.
+// LiveNodeWithGPUs returns the ID of the live node that has one of the GPUs, or "". If there are several, it returns
+// the one that Nomad updated last.
 func (r *Registry) LiveNodeWithGPUs(uuids []string) (id string) {
 	var newest uint64
 	for _, u := range uuids {

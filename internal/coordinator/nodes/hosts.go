@@ -85,8 +85,8 @@ func (r *Registry) ensureHost(uuids []string) *host {
 // noticeSlack is how much network latency may shift the termination time of a repeated spot notice.
 const noticeSlack = time.Second
 
-// HandleDriverUp applies a report from a host's driver plugin. A repeated spot notice keeps its original termination time,
-// unless the reason has changed or the time differs by more than noticeSlack.
+// HandleDriverUp applies a report from a host's driver plugin. A repeated spot notice keeps its original termination
+// time, unless the reason has changed or the time differs by more than noticeSlack.
 func (r *Registry) HandleDriverUp(in Driver) {
 	h := r.ensureHost(in.UUIDs)
 	h.driverConnected = true
@@ -276,8 +276,8 @@ func (r *Registry) HasTerminationNotice(uuids []string) bool {
 	return false
 }
 
-// ShutdownBy returns when the host with these GPUs stops its lanes to shut down, or the zero time. Unlike HasTerminationNotice, it
-// does not imply that a silent host's processes are gone.
+// ShutdownBy returns when the host with these GPUs stops its lanes to shut down, or the zero time. Unlike
+// HasTerminationNotice, it does not imply that a silent host's processes are gone.
 func (r *Registry) ShutdownBy(uuids []string) time.Time {
 	if len(uuids) == 0 || r.hosts[uuids[0]] == nil {
 		return time.Time{}

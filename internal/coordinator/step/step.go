@@ -60,8 +60,8 @@ func (s *Step) Writes() *writeset.Set { return &s.writes }
 // Write appends a transaction after the ones that EndBatch has already produced.
 func (s *Step) Write(batch gang.Batch) { s.out.Batches = append(s.out.Batches, batch) }
 
-// EndBatchWithMarkers is like EndBatch. If the records need several transactions, it surrounds them with the begin and commit
-// transactions that markers returns.
+// EndBatchWithMarkers is like EndBatch. If the records need several transactions, it surrounds them with the begin and
+// commit transactions that markers returns.
 func (s *Step) EndBatchWithMarkers(markers func() (begin, commit gang.Batch)) {
 	first := len(s.out.Batches)
 	s.EndBatch()

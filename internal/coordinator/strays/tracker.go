@@ -240,8 +240,8 @@ func (t *Tracker) purge(id gang.LaneID, job string) {
 	t.step.AddAction(msg.PurgeLane{Lane: id, Job: job})
 }
 
-// HandlePurgeResult handles the result of a purge. It schedules a retry after a failure, because Nomad sends no more events for
-// a job that has ended.
+// HandlePurgeResult handles the result of a purge. It schedules a retry after a failure, because Nomad sends no more
+// events for a job that has ended.
 func (t *Tracker) HandlePurgeResult(in msg.LanePurged) {
 	p, ok := t.purging[in.Lane]
 	if !ok || in.Err == nil {

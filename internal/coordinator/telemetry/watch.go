@@ -20,8 +20,9 @@ type Watch struct {
 // NewWatch returns a watch for an attempt with the given number of members.
 func NewWatch(members int) *Watch { return &Watch{members: make([]member, members)} }
 
-// ExcuseIdleness records that the gang cannot compute now, for example because it is saving. Samples that cover this moment
-// do not add to its idle time. They do not reset it either, so periodic checkpoints cannot keep an idle gang alive.
+// ExcuseIdleness records that the gang cannot compute now, for example because it is saving. Samples that cover this
+// moment do not add to its idle time. They do not reset it either, so periodic checkpoints cannot keep an idle gang
+// alive.
 func (w *Watch) ExcuseIdleness(now time.Time) { w.excusedAt = now }
 
 // MarkMemberDone stops watching a member that has finished.

@@ -81,7 +81,8 @@ func (p *Planner) Declare(d catalog.Declaration) {
 	p.due = time.Time{}
 }
 
-// RecordSubmission records the outcome of the Request for a Spec.Model, and reports whether it was refused for a new reason.
+// RecordSubmission records the outcome of the Request for a Spec.Model, and reports whether it was refused for a new
+// reason.
 func (p *Planner) RecordSubmission(model, refusal string) bool {
 	s, known := p.submissions[model]
 	if known {

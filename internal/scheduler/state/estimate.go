@@ -7,10 +7,11 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/contract"
 )
 
-// OverdueStopExtension is how much longer a run is expected to take once its stop is overdue.
+// OverdueStopExtension is how much longer a stopping run is expected to take, once its expected end has passed.
 const OverdueStopExtension = time.Second
 
-// ExtendEndPast returns a future time at which the run should end, extending its estimate if necessary.
+// ExtendEndPast returns an expected end after now, and extends the run's estimate as far as needed. A stopping run
+// keeps its estimate, and is expected to end after OverdueStopExtension.
 func (r *Run) ExtendEndPast(now time.Time) time.Time {
 	if r.Stop != nil {
 		return now.Add(OverdueStopExtension)
@@ -37,9 +38,14 @@ func (e *Engine) ExtendOverruns() {
 	}
 }
 
-// EndIsGuessed reports whether a run's expected end is based only on its age, because it has no estimate or has overrun it.
+// EndIsGuessed reports whether a run's expected end is based only on the run's age. That is the case if the
+// gang's specification has neither an estimate nor a max_run, or if the run has exceeded the stated estimate.
 func (r *Run) EndIsGuessed(now time.Time) bool {
-	return !r.EstimateFromProgress && r.Stop == nil && (r.Spec.Estimate == 0 && r.Spec.MaxRun == 0 || r.Overran(now))
+	if r.EstimateFromProgress || r.Stop != nil {
+		return false
+	}
+	noStatedEstimate := r.Spec.Estimate == 0 && r.Spec.MaxRun == 0
+	return noStatedEstimate || r.Overran(now)
 }
 
 // Overran reports whether a run has exceeded its stated estimate.
@@ -47,13 +53,15 @@ func (r *Run) Overran(now time.Time) bool {
 	return r.CompletedRunTime(now) > contract.StatedEstimate(r.Spec)
 }
 
-// ExtendGuessedEnds applies contract.ExtendByAge to the runs whose ends are guessed, once in each review period.
+// ExtendGuessedEnds postpones the guessed ends of long runs, which are expected to last at least twice as long as they
+// have run (see contract.ExtendByAge). It acts only in the first decision of each Config.ReviewPeriod.
 func (e *Engine) ExtendGuessedEnds() {
 	if !e.Step.NewPeriod {
 		return
 	}
 	for _, r := range slices.Clone(e.Runs.ByEnd) {
-		if estimate := contract.ExtendByAge(r.Spec, r.Estimate, r.CompletedRunTime(e.PeriodStart())); r.EndIsGuessed(e.Now) && estimate > r.Estimate {
+		estimate := contract.ExtendByAge(r.Spec, r.Estimate, r.CompletedRunTime(e.PeriodStart()))
+		if r.EndIsGuessed(e.Now) && estimate > r.Estimate {
 			r.Estimate = estimate
 			e.Runs.Reestimate(r, e.Now)
 			e.Step.RecordOverrun(r)

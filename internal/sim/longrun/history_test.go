@@ -6,7 +6,7 @@ import (
 	. "github.com/gangd/gangd/internal/sim/scenariotest"
 )
 
-// historyChecker adds the checks of TestMonth_Properties to a History.
+// historyChecker checks a simulation's History for TestMonth_Properties. Its methods are in month_test.go.
 type historyChecker struct {
 	*History
 	t *testing.T

@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
-// measurePressureTimeout limits how long measuring a full disk delays the report of a failure.
+// measurePressureTimeout limits the time spent measuring a full disk, because the report of the failure waits for it.
 const measurePressureTimeout = 5 * time.Second
 
 // reportDiskPressure checks the disk if one of the actions reports a failure. If the disk is full, it reports that to

@@ -8,11 +8,13 @@ import (
 )
 
 // ambiguityWarning returns a warning about a restored path whose content may not be what the program expects, or "".
-// view holds the files that the directory gets, keyed by path.
+// dirRank is the first rank that uses the checkpoint directory, and restoredFiles holds the files that are restored into
+// that directory, keyed by path. savedTrees holds what each rank saved.
 func (m Member) ambiguityWarning(dirRank int, restoredFiles map[string]checkpoint.File, savedTrees []checkpoint.Tree) string {
 	replaced := func(f checkpoint.File) bool {
 		got, restored := restoredFiles[f.Path]
-		return restored && got.Rank != dirRank && got.SHA256 != f.SHA256 && !f.Log && !isLog(f.Path) && !isTemporary(f.Path)
+		otherVersion := restored && got.Rank != dirRank && got.SHA256 != f.SHA256
+		return otherVersion && !f.Log && !isLog(f.Path) && !isTemporary(f.Path)
 	}
 	merged := m.Settings.Layout == gang.LayoutMerged || checkpoint.IsMerged(savedTrees) // mergedView reports its own conflicts
 	for rank, t := range savedTrees {
@@ -26,7 +28,7 @@ func (m Member) ambiguityWarning(dirRank int, restoredFiles map[string]checkpoin
 				return fmt.Sprintf("a rank touched or rewrote %q without changing it, and resumed with the version of rank %d", shorten(f.Path), restoredFiles[f.Path].Rank)
 			}
 		}
-		for _, folder := range t.Superseded {
+		for _, folder := range t.Superseded { // omitted from the save because of keep = "newest"
 			if _, restored := restoredFiles[folder]; restored {
 				return fmt.Sprintf(`the restored folder %q lacks the files of rank %d; set the checkpoint's keep to "all"`, shorten(folder), rank)
 			}

@@ -241,7 +241,8 @@ func (d *Dir) SettledAt() time.Time { return d.changedAt.Add(d.settings.Settle) 
 // Version returns a number that changes whenever the program writes a file other than a log.
 func (d *Dir) Version() int64 { return max(1, d.changedAt.UnixMilli()) }
 
-// BusyReason describes a file that is being written, or returns "". isOpen reports whether a process has a file open for writing.
+// BusyReason describes a file that is being written, or returns "". isOpen reports whether a process has a file open
+// for writing.
 func (d *Dir) BusyReason(now time.Time, isOpen func(process.FileID) bool) string {
 	if now.Before(d.SettledAt()) {
 		return fmt.Sprintf("%s changed within the last %v; if that never ends, name logs *.log, save less often, or lower settle", d.lastChanged, d.settings.Settle)
@@ -268,7 +269,8 @@ func (d *Dir) Begin(committed int) {
 	d.background = background{}
 }
 
-// MarkRequested records that the given number of workers are about to be signalled. Only later changes count as the response.
+// MarkRequested records that the given number of workers are about to be signalled. Only later changes count as the
+// response.
 func (d *Dir) MarkRequested(workers int) {
 	d.baselineBurst = d.burst
 	d.requestedBurst = d.burst
@@ -276,7 +278,8 @@ func (d *Dir) MarkRequested(workers int) {
 	d.settled = true
 }
 
-// ChangedSinceRequest reports whether a file has changed since MarkRequested or, without a request, since the newest checkpoint.
+// ChangedSinceRequest reports whether a file has changed since MarkRequested or, without a request, since the newest
+// checkpoint.
 func (d *Dir) ChangedSinceRequest() bool { return len(d.changedSince(d.requestedBurst)) > 0 }
 
 // WithdrawRequest makes all changes since the newest checkpoint count again.

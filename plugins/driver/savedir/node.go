@@ -74,8 +74,8 @@ func (n *Node) BusyReason(now time.Time, isOpen func(process.FileID) bool) strin
 	return ""
 }
 
-// SkipFrozenPeriod accounts for a period without scans in which the program was frozen. Such a pause does not mean that a save
-// has ended, so the times of a save in progress are shifted by its duration.
+// SkipFrozenPeriod accounts for a period without scans in which the program was frozen. Such a pause does not mean that
+// a save has ended, so the times of a save in progress are shifted by its duration.
 func (n *Node) SkipFrozenPeriod(frozen time.Duration) {
 	for _, d := range n.Dirs {
 		if !d.changedAt.IsZero() {
@@ -96,7 +96,8 @@ func (n *Node) Begin(committed int) {
 	}
 }
 
-// MarkRequested records that the program is about to be signalled. workers returns the number of recipients that use a directory.
+// MarkRequested records that the program is about to be signalled. workers returns the number of recipients that use a
+// directory.
 func (n *Node) MarkRequested(now time.Time, workers func(*Dir) int) {
 	n.signalledAt = now
 	n.signalCount++

@@ -11,7 +11,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 )
 
-// Every field that an earlier release's driver and keeper stored is still read with the same value.
+// The fixtures hold state files from earlier releases. This release must read every field in them with the same value.
 func TestDriverState_ReadsStateOfEarlierReleases(t *testing.T) {
 	dirs, err := filepath.Glob("../../../e2e/compat/testdata/*/lane*")
 	if len(dirs) == 0 {
@@ -28,18 +28,21 @@ func requireNoStoredFieldLost(t *testing.T, dir string) {
 	config, configErr := lane.Dir(dir).Config()
 	keeper, keeperErr := lane.Dir(dir).Keeper()
 	exit, exitErr := lane.Dir(dir).Exit()
-	if err := errors.Join(readErr, json.Unmarshal(text, &handle), configErr, keeperErr, exitErr); err != nil {
+	decodeErr := json.Unmarshal(text, &handle)
+	if err := errors.Join(readErr, decodeErr, configErr, keeperErr, exitErr); err != nil {
 		t.Fatal(err)
 	}
 	for name, value := range map[string]any{"handle.json": handle, "config.json": config, "keeper.json": keeper, "exit.json": exit} {
 		var before, after any
 		stored, readErr := os.ReadFile(dir + name)
 		encoded, encodeErr := json.Marshal(value)
-		if err := errors.Join(readErr, encodeErr, json.Unmarshal(stored, &before), json.Unmarshal(encoded, &after)); err != nil {
+		beforeErr := json.Unmarshal(stored, &before)
+		afterErr := json.Unmarshal(encoded, &after)
+		if err := errors.Join(readErr, encodeErr, beforeErr, afterErr); err != nil {
 			t.Fatal(err)
 		}
 		for _, lost := range compat.Missing(before, after) {
-			t.Errorf("%s: %s", name, lost)
+			t.Errorf("%s: a stored field was lost or changed: %s", name, lost)
 		}
 	}
 }

@@ -1,13 +1,13 @@
 // Package checkpointdir writes a downloaded checkpoint to a local directory, whole or not at all.
 //
 // Contents are staged beside that directory under their digests, so that a later download, of the
-// same checkpoint or a newer one, fetches only what is missing:
+// same checkpoint or a newer one, fetches only what is missing. PATH is the target directory:
 //
 //	PATH.gangd-partial/SHA256.part  the beginning of a file
 //	PATH.gangd-partial/SHA256       a verified file
 //	PATH.gangd-partial/tree/        the directory, until it is moved to PATH
 //
-// If PATH exists, they are in PATH/.gangd-partial instead.
+// If PATH already exists, the staging directory is PATH/.gangd-partial instead.
 package checkpointdir
 
 import (
@@ -45,7 +45,8 @@ type Staging struct {
 	doneBytes, totalBytes atomic.Int64
 }
 
-// Source completes and verifies the local copy of a file, like Client.DownloadCheckpointFile.
+// Source downloads the part of a file that the local copy lacks, and verifies the whole file, like
+// Client.DownloadCheckpointFile.
 type Source func(ctx context.Context, f client.CheckpointFile, local io.ReadWriter) error
 
 // Open starts or continues a download to target, which must be new or empty.
@@ -56,10 +57,13 @@ func Open(target string) (_ *Staging, err error) {
 		return nil, fmt.Errorf("cannot write to %s: %w", target, err)
 	}
 	s.path = s.target + stagingSuffix
-	if parent == s.target && !isOwnDirectory(s.path) { // an earlier download may have started before the target existed
+	// Stage inside a target that exists. The exception is a staging directory beside the target, left by a download
+	// that started before the target existed: that download is continued.
+	if parent == s.target && !isOwnDirectory(s.path) {
 		s.path = filepath.Join(parent, stagingSuffix)
 	}
-	if err := os.Mkdir(s.Path(), 0o700); err != nil && !isOwnDirectory(s.Path()) {
+	err = os.Mkdir(s.Path(), 0o700)
+	if err != nil && !isOwnDirectory(s.Path()) { // reuse this user's directory from an earlier download
 		return nil, err
 	}
 	s.root, err = os.OpenRoot(s.Path())
@@ -67,8 +71,11 @@ func Open(target string) (_ *Staging, err error) {
 		return nil, err
 	}
 	s.lock, err = s.root.Open(".")
-	if err == nil && errors.Is(syscall.Flock(int(s.lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK) {
-		err = fmt.Errorf("another download to %s is in progress", target)
+	if err == nil {
+		lockErr := syscall.Flock(int(s.lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+		if errors.Is(lockErr, syscall.EWOULDBLOCK) { // after any other error, continue without the lock
+			err = fmt.Errorf("another download to %s is in progress", target)
+		}
 	}
 	if err != nil {
 		s.Close()
@@ -88,13 +95,13 @@ func (s *Staging) Path() string { return s.path }
 // Progress returns the bytes that the current Fetch has so far, and their total.
 func (s *Staging) Progress() (done, total int64) { return s.doneBytes.Load(), s.totalBytes.Load() }
 
-// Close keeps an unpublished download, so that the next Open can continue it.
+// Close unlocks the staging directory. It leaves any staged files there, so that the next Open can continue the download.
 func (s *Staging) Close() {
 	s.lock.Close()
 	s.root.Close()
 }
 
-// Fetch stages the contents of files, and deletes all others.
+// Fetch downloads the given files to the staging directory. It first deletes any other entries from that directory.
 func (s *Staging) Fetch(ctx context.Context, files []client.CheckpointFile, from Source) error {
 	s.doneBytes.Store(0)
 	s.totalBytes.Store(0)
@@ -106,13 +113,17 @@ func (s *Staging) Fetch(ctx context.Context, files []client.CheckpointFile, from
 		}
 	}
 	staged, err := fs.ReadDir(s.root.FS(), ".")
-	for _, entry := range staged {
-		if _, needed := contents[strings.TrimSuffix(entry.Name(), partSuffix)]; !needed && err == nil {
-			err = s.root.RemoveAll(entry.Name())
-		}
-	}
 	if err != nil {
 		return err
+	}
+	for _, entry := range staged {
+		digest := strings.TrimSuffix(entry.Name(), partSuffix)
+		if _, needed := contents[digest]; needed {
+			continue
+		}
+		if err := s.root.RemoveAll(entry.Name()); err != nil {
+			return err
+		}
 	}
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(maxTransfers)

@@ -16,7 +16,8 @@ import (
 // ErrRestart means that a file was discarded as damaged during a download. Call Begin again.
 var ErrRestart = errors.New("the download must be restarted")
 
-// Download is a version with reserved space. It is not evicted before Close.
+// Download is an ongoing download of one version of a model or image, for which disk space is reserved. The version is
+// not evicted before Close.
 type Download struct {
 	cache   *Cache
 	version *version
@@ -56,7 +57,7 @@ func (c *Cache) reserve(ctx context.Context, encoded []byte, m *weights.Manifest
 	defer c.versionsMu.Unlock()
 	digest := weights.Sum(encoded)
 	isNew := c.versions[digest] == nil
-	v := c.registerVersion(digest, m) // index first, so that eviction keeps the files that the new version shares
+	v := c.registerVersion(digest, m) // register first, so that eviction keeps the files that the new version shares
 	if err := c.prepare(v, encoded, keep); err != nil {
 		if isNew {
 			_ = c.remove(v) // the next Open removes any leftovers
@@ -74,7 +75,8 @@ func (c *Cache) prepare(v *version, manifest []byte, keep []string) error {
 		return err
 	}
 	for _, f := range v.files {
-		if withLock(c, func() bool { return f.state == complete }) && !isIntact(c.dir.file(f.id), f.File) {
+		isComplete := withLock(c, func() bool { return f.state == complete })
+		if isComplete && !isIntact(c.dir.file(f.id), f.File) {
 			if _, err := os.Lstat(c.dir.file(f.id)); err != nil && !isDamage(err) {
 				return err
 			}
@@ -87,7 +89,8 @@ func (c *Cache) prepare(v *version, manifest []byte, keep []string) error {
 	if err := c.evictFor(v, keep); err != nil {
 		return err
 	}
-	// Runners must not be able to open the directory, or they could hold its lock.
+	// Mode 0o711 lets runners traverse the version's directory, but not open it. A runner that could open it could take
+	// the file lock on the directory.
 	if err := makeDirs(c.dir.version(v.digest), 0o711); err != nil {
 		return err
 	}
@@ -112,7 +115,8 @@ func (c *Cache) allocate(f *file) error {
 		return nil
 	}
 	path := c.dir.partial(f.id)
-	if os.Chmod(path, 0o600) != nil { // no partial file exists, so there is nothing to resume
+	// Make an existing partial file writable. If that fails, no partial file exists, so there is nothing to resume.
+	if err := os.Chmod(path, 0o600); err != nil {
 		c.update(func() { f.reset(partial) })
 	}
 	content, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o600)
@@ -120,7 +124,8 @@ func (c *Cache) allocate(f *file) error {
 		return err
 	}
 	defer content.Close()
-	// Other errors mean that the file is empty or that the file system cannot preallocate.
+	// Fail only for lack of space. Any other error means that the file is empty or that the file system cannot
+	// preallocate, and is ignored.
 	if err := unix.Fallocate(int(content.Fd()), 0, 0, f.Bytes); errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
 		return &os.PathError{Op: "allocate", Path: path, Err: err}
 	}
@@ -143,7 +148,11 @@ func (d *Download) Missing() iter.Seq[Piece] {
 		for _, f := range d.version.files {
 			for i, sum := range f.Pieces {
 				offset, bytes := f.Piece(i)
-				if withLock(d.cache, func() bool { return f.pieces[i] != verified }) && !yield(Piece{f.id, sum, offset, bytes, f, i}) {
+				isVerified := withLock(d.cache, func() bool { return f.pieces[i] == verified })
+				if isVerified {
+					continue
+				}
+				if !yield(Piece{FileID: f.id, SHA256: sum, Offset: offset, Bytes: bytes, file: f, index: i}) {
 					return
 				}
 			}
@@ -157,9 +166,10 @@ func (d *Download) Store(ctx context.Context, p Piece, src io.Reader) error {
 	f := p.file
 	f.diskMu.RLock()
 	defer f.diskMu.RUnlock()
-	if f.state == unscanned {
+	if f.state == unscanned { // Begin has scanned the file, so it was discarded since then
 		return ErrRestart
 	}
+	// Wait while another download writes the piece. If the piece is missing, claim it under the same lock.
 	claimed := false
 	err := c.await(ctx, func() bool {
 		claimed = f.pieces[p.index] == missing
@@ -186,10 +196,11 @@ func (c *Cache) write(p Piece, src io.Reader) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(p.file.copyPiece(p.index, io.NewOffsetWriter(content, p.Offset), src), content.Close())
+	err = p.file.copyPiece(p.index, io.NewOffsetWriter(content, p.Offset), src)
+	return errors.Join(err, content.Close())
 }
 
-// Publish unpacks the layers and makes the version available to Acquire, after all pieces are stored.
+// Publish unpacks any container image layers and makes the version available to Acquire, after all pieces are stored.
 func (d *Download) Publish() error {
 	c := d.cache
 	v := d.version
@@ -232,7 +243,9 @@ func (c *Cache) hardLink(f weights.File, path string) error {
 	if have, err := os.Lstat(path); err == nil && os.SameFile(have, want) {
 		return nil
 	}
-	if err := errors.Join(makeDirs(filepath.Dir(path), 0o755), os.RemoveAll(path)); err != nil {
+	mkdirErr := makeDirs(filepath.Dir(path), 0o755)
+	removeErr := os.RemoveAll(path)
+	if err := errors.Join(mkdirErr, removeErr); err != nil {
 		return err
 	}
 	return os.Link(target, path)

@@ -119,8 +119,8 @@ func (c *Cache) evictFor(v *version, keep []string) error {
 	return err
 }
 
-// Trim evicts unused versions, least recently used first, until the space reserved with SetFreeSpaceReserve is free. It reports
-// whether it evicted any.
+// Trim evicts unused versions, least recently used first, until the space reserved with SetFreeSpaceReserve is free. It
+// reports whether it evicted any.
 func (c *Cache) Trim() (evicted bool, err error) {
 	c.versionsMu.Lock()
 	defer c.versionsMu.Unlock()

@@ -84,7 +84,8 @@ func (l layout) create() error {
 		makeDirs(l.path(layersDir), 0o700), makeDirs(l.path(scratchDir), 0o700))
 }
 
-// createPrivateDirIfNeeded creates the version's weights.PrivateDir, which only the cache's owner can enter, if the file belongs there.
+// createPrivateDirIfNeeded creates the version's weights.PrivateDir, which only the cache's owner can enter, if the
+// file belongs there.
 func (l layout) createPrivateDirIfNeeded(digest string, f weights.File) error {
 	if !strings.HasPrefix(f.Path, weights.PrivateDir+"/") {
 		return nil

@@ -120,7 +120,7 @@ func (s *Stager) updateDrain(now time.Time, pending []gang.ID) {
 			v.withheld = withheld
 			for _, node := range d.nodes {
 				state, _ := s.tree.State(now, node, digest)
-				s.readyChanged(node, digest, state == weights.Ready)
+				s.handleReadinessChange(node, digest, state == weights.Ready)
 			}
 		}
 	}

@@ -104,7 +104,7 @@ func New(engine Engine, settings weights.Settings, state func(gang.ID) gang.Stat
 	s.tags = make(map[string]map[string]int64)
 	s.Lacks = func(string, gang.Pin) string { return "" }
 	s.drainPauses = make(map[string]drainPause)
-	s.tree = tree.New(settings, tree.Hooks{Needed: s.launchesOn, Ready: s.readyChanged, Busy: func(id string) bool {
+	s.tree = tree.New(settings, tree.Hooks{Needed: s.launchesOn, Ready: s.handleReadinessChange, Busy: func(id string) bool {
 		n := engine.Cluster().Node(id)
 		return n != nil && n.Used() != 0
 	}})
@@ -161,7 +161,7 @@ func (s *Stager) trackVersion(now time.Time, pin gang.Pin) {
 	s.versions[pin.Digest].lastUsed = now
 }
 
-func (s *Stager) readyChanged(node, digest string, ready bool) {
+func (s *Stager) handleReadinessChange(node, digest string, ready bool) {
 	switch v := s.versions[digest]; {
 	case v == nil:
 	case ready && (!v.withheld || !slices.Contains(s.drain.nodes, node)):

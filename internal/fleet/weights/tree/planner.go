@@ -76,8 +76,8 @@ func New(s weights.Settings, hooks Hooks) *Planner {
 	}
 }
 
-// RequestDownload starts a download unless the node has the version, is downloading it, or failed within RetryAfter. It reports
-// whether it started one. A download runs until it completes or fails.
+// RequestDownload starts a download unless the node has the version, is downloading it, or failed within RetryAfter. It
+// reports whether it started one. A download runs until it completes or fails.
 func (p *Planner) RequestDownload(now time.Time, node, digest string, bytes int64) bool {
 	h := p.hosts[node]
 	if h == nil {

@@ -38,7 +38,8 @@ func (d *Dirs) OutputDirs() []taskdir.OutputDir {
 	return dirs
 }
 
-// MoveDirsToTaskDir ends the tracking of the run's directories, and moves them back into the task directory. The ranks must have ended.
+// MoveDirsToTaskDir ends the tracking of the run's directories, and moves them back into the task directory. The ranks
+// must have ended.
 func (u *Uploader) MoveDirsToTaskDir() error {
 	d := u.dirs.Load()
 	if d == nil {
@@ -50,9 +51,9 @@ func (u *Uploader) MoveDirsToTaskDir() error {
 	return d.releasePaths()
 }
 
-// PlanFinal lists the member's part of the final checkpoint. It must be called after MoveDirsToTaskDir, once the ranks have
-// succeeded and their processes are gone. It returns nil if the directories are empty, and an error if they cannot be
-// stored as a checkpoint.
+// PlanFinal lists the member's part of the final checkpoint. It must be called after MoveDirsToTaskDir, once the ranks
+// have succeeded and their processes are gone. It returns nil if the directories are empty, and an error if they cannot
+// be stored as a checkpoint.
 func (u *Uploader) PlanFinal() (*checkpoint.PartPlan, error) {
 	d := u.dirs.Load()
 	if d == nil {

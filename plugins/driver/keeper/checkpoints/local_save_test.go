@@ -110,8 +110,8 @@ func (g *localSaveGang) run(m *testMember, script string) {
 	g.must(program.Run())
 }
 
-// preempt runs a member's first attempt. The program runs the script save, the keeper saves locally, and the program
-// then runs the script afterwards before it is stopped.
+// preempt runs a member's first attempt. The program runs saveScript, and the keeper saves the files locally. The
+// program then runs laterScript, and is stopped.
 func (g *localSaveGang) preempt(member int, saveScript, laterScript string) {
 	g.Helper()
 	m := g.mustStart(member, 1)
@@ -123,14 +123,16 @@ func (g *localSaveGang) preempt(member int, saveScript, laterScript string) {
 	g.must(c.upload(g.Context(), make([]*linkpb.Shard, 1)))
 	g.run(m, laterScript)
 	g.stop(m)
-	set := g.localSave(member)
-	g.must(set.Save.Plan.PutPlan(g.Context(), g.store, savedPoint, member))
+	saved := g.localSave(member)
+	g.must(saved.Save.Plan.PutPlan(g.Context(), g.store, savedPoint, member))
 }
 
 func (g *localSaveGang) stop(m *testMember) {
 	g.Helper()
-	g.must(m.MoveDirsToTaskDir(), m.PrepareForResume())
-	_, err := spool.KeepUnfinished(m.Lane.AllocDir, m.laneDir, true)
+	g.must(m.MoveDirsToTaskDir())
+	g.must(m.PrepareForResume())
+	const restarts = true
+	_, err := spool.KeepUnfinished(m.Lane.AllocDir, m.laneDir, restarts)
 	g.must(err)
 }
 
@@ -162,7 +164,7 @@ func (g *localSaveGang) uploadAndCommit() error {
 	m := checkpoint.Manifest{Gang: savedPoint.Gang, Saved: gang.Saved{Attempt: savedPoint.Attempt, Step: savedPoint.Step}}
 	missing, err := checkpoint.CommitLocal(g.Context(), g.store, m, len(g.nodes))
 	if len(missing) > 0 {
-		g.Fatalf("the parts of %v are missing", missing)
+		g.Fatalf("the blob store lacks the checkpoint parts of members %v", missing)
 	}
 	return err
 }
@@ -190,7 +192,7 @@ func (g *localSaveGang) requireFiles(m *testMember, files string) {
 func (g *localSaveGang) requireResumable(want bool) {
 	g.Helper()
 	if got, err := g.localSave(0).Save.IsResumable(g.Context(), g.store); got != want || err != nil {
-		g.Errorf("IsResumable before the upload = %t, %v; want the opposite and no error", got, err)
+		g.Errorf("IsResumable before the upload = %t, %v; want %t and no error", got, err, want)
 	}
 }
 
@@ -202,17 +204,17 @@ func (g *localSaveGang) moveToNewNodes() {
 
 func TestLocalSave_ExcludesLaterWrites(t *testing.T) {
 	const save = "printf 1 >model; printf 1 >optimizer; printf a >train.log; ln -s model latest"
-	for _, afterwards := range []string{
-		"true",
-		"printf 2 >model",
-		"printf 2 | dd of=model conv=notrunc; printf b >>train.log",
-		"printf 2 >next; mv next model; rm optimizer latest",
-		"rm -r $PWD",
+	for name, laterScript := range map[string]string{
+		"no later write":       "true",
+		"truncate and rewrite": "printf 2 >model",
+		"overwrite and append": "printf 2 | dd of=model conv=notrunc; printf b >>train.log",
+		"replace and delete":   "printf 2 >next; mv next model; rm optimizer latest",
+		"delete the directory": "rm -r $PWD",
 	} {
-		t.Run(afterwards, func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
 			const files = "model=1 optimizer=1 train.log=a latest=1"
 			g := newLocalSaveGang(t, 1, gang.LayoutMerged)
-			g.preempt(0, save, afterwards)
+			g.preempt(0, save, laterScript)
 			g.requireResumable(true)
 			g.requireFiles(g.mustStart(0, 2), files)
 			g.must(g.uploadAndCommit())
@@ -240,7 +242,8 @@ func TestLocalSave_IsResumableUnlessAMemberNeedsTheFilesOfAnother(t *testing.T) 
 				g.preempt(member, save, "true")
 			}
 			g.requireResumable(c.resumable)
-			if m, err := g.start(1, 2); c.resumable {
+			m, err := g.start(1, 2)
+			if c.resumable {
 				g.must(err)
 				g.requireFiles(m, c.wantMember1Files)
 			} else if !errors.Is(err, checkpoint.ErrUnusable) {
@@ -252,6 +255,7 @@ func TestLocalSave_IsResumableUnlessAMemberNeedsTheFilesOfAnother(t *testing.T) 
 	}
 }
 
+// A guard protects the files of a local save from the program that resumes from that save.
 func TestLocalSave_ExcludesWritesOfTheResumedProgram(t *testing.T) {
 	g := newLocalSaveGang(t, 1, gang.LayoutMerged)
 	g.preempt(0, "printf 1 >model; printf a >train.log", "true")
@@ -299,6 +303,7 @@ func TestRestore_DownloadsOnlyWhatTheNodeLacks(t *testing.T) {
 	g.run(crashing, "printf 3 >changed")
 	g.stop(crashing)
 
+	// Delete the content "1" from the blob store, so that it can come only from the node.
 	const hashOf1 = "6b86b273ff34fce19d6b804eff5a3f5747ada4eaa22f1d49c01e52ddb7875b4b"
 	objects, _ := filepath.Glob(filepath.Join(g.storeDir, "checkpoints/*/files/*", hashOf1+".state"))
 	g.must(os.Remove(objects[0]))

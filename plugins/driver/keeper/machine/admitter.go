@@ -75,7 +75,7 @@ func (a *admitter) beginRun(order *linkpb.KeeperOrder, run *linkpb.Run) {
 	r := newRun(a.clock.Now(), toProcessRanks(run, a.settings.gpusPerRank), a.settings, a.out)
 	a.status.beginRun(r)
 	a.out.clearRetained()
-	a.transfers.runBegan()
+	a.transfers.handleRunStart()
 	a.parking.clearFailure()
 	a.out.do(a.readiness.dispatchAction(r.order))
 }

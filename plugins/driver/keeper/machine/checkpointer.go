@@ -77,7 +77,7 @@ func awaitsSave(r *run, step, round int) bool {
 	return r.saves.awaits(step) && r.signals.Round() == round
 }
 
-func (c *checkpointer) saveObserved(e SaveObserved) {
+func (c *checkpointer) handleSaveObserved(e SaveObserved) {
 	r := c.status.find(e.Attempt)
 	if r == nil || !awaitsSave(r, e.Step, e.Round) {
 		return
@@ -117,7 +117,7 @@ func (c *checkpointer) handleUploaded(e Uploaded) {
 	if awaitsSave(r, e.Step, e.Round) && !r.isAborting() && !programEnded {
 		c.recordShard(r, e)
 	}
-	r.saves.uploadEnded()
+	r.saves.recordUploadEnd()
 	c.finisher.advance(r)
 }
 
@@ -154,7 +154,7 @@ func (c *checkpointer) commit(order *linkpb.Commit) {
 
 func (c *checkpointer) handleCommitted(e Committed) {
 	if r := c.status.find(e.Attempt); r != nil {
-		r.saves.commitEnded(e.Step, e.Err)
+		r.saves.recordCommitEnd(e.Step, e.Err)
 		c.finisher.advance(r)
 	}
 }

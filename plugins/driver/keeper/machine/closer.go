@@ -124,8 +124,8 @@ func (c *closer) closesOnRunnerFailure() bool {
 	return c.details != nil && c.details.cause == closedByRunner && !c.taskStopped
 }
 
-// processesGone reports the lane's end to gangd, once no process is left.
-func (c *closer) processesGone() {
+// handleProcessesGone reports the lane's end to gangd, once no process is left.
+func (c *closer) handleProcessesGone() {
 	e := c.details
 	if e == nil {
 		return

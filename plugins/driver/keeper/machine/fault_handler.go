@@ -32,7 +32,7 @@ func (h *faultHandler) handleFailure(local int, msg runner.Failure) {
 	r := h.status.find(msg.Attempt)
 	switch {
 	case msg.Attempt == runner.Attempt{}:
-		h.loader.runnerFailed(local, e)
+		h.loader.handleRunnerFailed(local, e)
 	case r == nil:
 	case r.isAborting():
 		h.failedWhileAborting(r, local, e)
@@ -52,25 +52,26 @@ func (h *faultHandler) failedWhileAborting(r *run, local int, e runner.Error) {
 	case e.Class != runner.ClassCancelled && !e.IsRefusal():
 		r.retire(local, fmt.Sprintf("failed (%s) while its run was stopping", Clip(e.Class, MaxNameBytes)))
 	}
-	h.stopper.rankStopped(r, local)
+	h.stopper.handleRankStopped(r, local)
 }
 
-// pinDiscarded closes the lane, regardless of its state, because the cache has discarded a damaged file of its model or image.
-func (h *faultHandler) pinDiscarded(err error) {
+// handlePinDiscarded closes the lane, regardless of its state, because the cache has discarded a damaged file of its
+// model or image.
+func (h *faultHandler) handlePinDiscarded(err error) {
 	r := h.status.current()
 	switch {
 	case h.status.isClosing():
 	case r != nil:
 		h.stopper.failRun(r, 0, runner.Error{Class: weights.ErrorClass, Retryable: true, Message: err.Error()})
 	default:
-		h.loader.weightsLost(err)
+		h.loader.handleWeightsLost(err)
 	}
 }
 
-// connectionFailed treats a rank as lost because its connection has failed, or it has violated the protocol.
-func (h *faultHandler) connectionFailed(local int, err error) {
+// handleConnectionFailed treats a rank as lost because its connection has failed, or it has violated the protocol.
+func (h *faultHandler) handleConnectionFailed(local int, err error) {
 	description := fmt.Sprintf("lost its runner protocol connection: %v", err)
-	h.rankLost(local, lane.Exit{Code: 1}, description, &linkpb.RankExit{})
+	h.handleRankLost(local, lane.Exit{Code: 1}, description, &linkpb.RankExit{})
 }
 
 func (h *faultHandler) handleExited(e Exited) {
@@ -122,13 +123,13 @@ func (h *faultHandler) applyExit(e Exited, detail string) {
 	case r != nil && h.respondsToSignal(r, e):
 		h.interrupt(r, e, description)
 	case programExited && e.Exit.Code == 0:
-		h.finisher.rankSucceeded(r, e.Local)
+		h.finisher.handleRankSucceeded(r, e.Local)
 	case programExited:
 		// This rank may not be to blame: when one rank of a collective is lost, the others exit like this.
 		h.stopper.failRun(r, e.Local, runner.Error{Class: gang.ClassExit, Retryable: true, Message: description, ExitCode: e.Exit.Code})
 	default:
 		exit := lane.Exit{Code: e.Exit.Code, Signal: int(e.Exit.Signal), OutOfMemory: e.OutOfMemory}
-		h.rankLost(e.Local, exit, description, ExitReport(e))
+		h.handleRankLost(e.Local, exit, description, ExitReport(e))
 	}
 }
 
@@ -170,8 +171,9 @@ func (h *faultHandler) interrupt(r *run, e Exited, description string) {
 	h.out.sendReliably(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Interrupted{Interrupted: report}})
 }
 
-// rankLost closes the lane, which cannot work without the rank. If the rank has done its part of a run, that run ends first.
-func (h *faultHandler) rankLost(local int, exit lane.Exit, description string, report *linkpb.RankExit) {
+// handleRankLost closes the lane, which cannot work without the rank. If the rank has done its part of a run, that run
+// ends first.
+func (h *faultHandler) handleRankLost(local int, exit lane.Exit, description string, report *linkpb.RankExit) {
 	switch r := h.status.current(); {
 	case r == nil:
 		when := "while the lane was idle"

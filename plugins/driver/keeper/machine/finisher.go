@@ -24,7 +24,7 @@ func (f *finisher) handleResult(r *run, local int, result runner.Result) {
 	}
 	r.recordResult(local, result)
 	if r.isAborting() {
-		f.stopper.rankStopped(r, local)
+		f.stopper.handleRankStopped(r, local)
 		return
 	}
 	if r.hasAllResults() {
@@ -59,9 +59,9 @@ func (f *finisher) advance(r *run) {
 	}
 }
 
-// rankSucceeded handles the clean exit of a rank with protocol "none". While member 0 may still start processes here,
-// the rank counts as running: the run keeps its limits and checkpoints, and its output directory stays open.
-func (f *finisher) rankSucceeded(r *run, local int) {
+// handleRankSucceeded handles the clean exit of a rank with protocol "none". While member 0 may still start processes
+// here, the rank counts as running: the run keeps its limits and checkpoints, and its output directory stays open.
+func (f *finisher) handleRankSucceeded(r *run, local int) {
 	usesMpirun := len(r.order.GetRshTicket()) > 0
 	if usesMpirun && r.worker.withholdSuccess(local) {
 		f.out.emit("Rank %d has finished; the lane stays open for mpirun until member 0 ends", r.globalRank(local))
@@ -70,7 +70,7 @@ func (f *finisher) rankSucceeded(r *run, local int) {
 	f.handleResult(r, local, runner.Result{Attempt: r.attempt()})
 }
 
-func (f *finisher) memberZeroEnded(a runner.Attempt) {
+func (f *finisher) handleMemberZeroEnded(a runner.Attempt) {
 	r := f.status.findLive(a)
 	if r == nil || r.isAborting() {
 		return
@@ -88,7 +88,7 @@ func (f *finisher) complete(a runner.Attempt) {
 		return
 	}
 	f.out.emit("Member 0 has succeeded; stopping member %d", r.order.GetMember())
-	r.worker.memberZeroSucceeded(f.settings.stopGrace())
+	r.worker.handleMemberZeroSucceeded(f.settings.stopGrace())
 	for local := range f.settings.ranks {
 		if !r.hasResult(local) {
 			f.handleResult(r, local, runner.Result{Attempt: a})

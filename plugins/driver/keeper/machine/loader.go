@@ -28,7 +28,7 @@ func (l *loader) handlePrepared(err error) {
 	switch {
 	case l.status.isClosing():
 	case err != nil:
-		l.startFailed(err)
+		l.handleStartFailed(err)
 	case !l.settings.resident:
 		l.readiness.clearModel()
 		l.becomeIdle()
@@ -36,7 +36,7 @@ func (l *loader) handlePrepared(err error) {
 	}
 }
 
-func (l *loader) startFailed(err error) {
+func (l *loader) handleStartFailed(err error) {
 	l.reportNodeError(err)
 	if errors.Is(err, ErrInput) { // the gang's own overrides are at fault, so it is not retried
 		l.reportStartError(classInput, false, err)
@@ -66,13 +66,13 @@ func (l *loader) reportStartError(class string, retryable bool, err error) {
 	l.out.sendReliably(&linkpb.KeeperReport{Report: &linkpb.KeeperReport_Error{Error: report}})
 }
 
-// rankReady handles the Ready message of a rank that does not park models.
-func (l *loader) rankReady(local int, msg runner.Ready) {
+// handleRankReady handles the Ready message of a rank that does not park models.
+func (l *loader) handleRankReady(local int, msg runner.Ready) {
 	if !l.status.isLoading() {
 		return
 	}
 	if l.acceptReady(local, msg) && len(l.readiness.missingRanks()) == 0 {
-		l.runnerReady()
+		l.handleRunnerReady()
 	}
 }
 
@@ -85,7 +85,7 @@ func (l *loader) acceptReady(local int, msg runner.Ready) bool {
 	return err == nil
 }
 
-func (l *loader) runnerReady() {
+func (l *loader) handleRunnerReady() {
 	ranks := fmt.Sprintf("%d ranks", l.settings.ranks)
 	if l.settings.ranks == 1 {
 		ranks = "1 rank"
@@ -107,8 +107,8 @@ func (l *loader) readyReport() *linkpb.KeeperReport {
 	return &linkpb.KeeperReport{Report: &linkpb.KeeperReport_Ready{Ready: ready}}
 }
 
-// runnerFailed handles a rank's error that names no attempt.
-func (l *loader) runnerFailed(local int, e runner.Error) {
+// handleRunnerFailed handles a rank's error that names no attempt.
+func (l *loader) handleRunnerFailed(local int, e runner.Error) {
 	end := closeDetails{
 		outcome: linkpb.Outcome_OUTCOME_ERROR,
 		reason:  describeFailure(local, e),
@@ -120,8 +120,8 @@ func (l *loader) runnerFailed(local int, e runner.Error) {
 	l.closer.fail(end)
 }
 
-// weightsLost closes a lane that has no run, after its cached files were found damaged.
-func (l *loader) weightsLost(err error) {
+// handleWeightsLost closes a lane that has no run, after its cached files were found damaged.
+func (l *loader) handleWeightsLost(err error) {
 	if sw, switching := l.parking.orderedSwitch(); switching {
 		l.parking.reportSwitchFailed(sw.For, weights.ErrorClass, err.Error(), true)
 	} else {

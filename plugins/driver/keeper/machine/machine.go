@@ -75,7 +75,7 @@ func (m *Machine) route(e Event) {
 	case Prepared:
 		m.loader.handlePrepared(e.Err)
 	case PinDiscarded:
-		m.faults.pinDiscarded(e.Err)
+		m.faults.handlePinDiscarded(e.Err)
 	case RankMessage, ConnectionFailed, Exited:
 		m.monitor.handleRankEvent(e)
 	case Dispatched:
@@ -85,29 +85,29 @@ func (m *Machine) route(e Event) {
 	case Prefetched:
 		m.transfers.handlePrefetched(e)
 	case CheckpointProgressed:
-		m.transfers.checkpointProgressed()
+		m.transfers.handleCheckpointProgressed()
 	case StoreWaiting:
 		m.transfers.storeWaiting(e)
 	case SaveObserved:
-		m.checkpointer.saveObserved(e)
+		m.checkpointer.handleSaveObserved(e)
 	case Uploaded:
 		m.checkpointer.handleUploaded(e)
 	case Committed:
 		m.checkpointer.handleCommitted(e)
 	case MemberZeroEnded:
-		m.finisher.memberZeroEnded(e.Attempt)
+		m.finisher.handleMemberZeroEnded(e.Attempt)
 	case Stored:
 		m.finisher.handleStored(e)
 	case RunKilled:
-		m.stopper.runKilled(e)
+		m.stopper.handleRunKilled(e)
 	case LockHeld:
 		m.watchdog.lockHeld(e)
 	case PauseFailed:
-		m.watchdog.pauseFailed(e.Err)
+		m.watchdog.handlePauseFailed(e.Err)
 	case Stopped:
 		m.closer.handleStopped(e)
 	case ProcessesGone:
-		m.closer.processesGone()
+		m.closer.handleProcessesGone()
 	}
 }
 

@@ -46,7 +46,7 @@ func (m *monitor) handleRankEvent(e Event) {
 func (m *monitor) postpone(r *run, e Event) {
 	if message, ok := e.(RankMessage); ok {
 		if err := r.checkEarly(); err != nil {
-			m.faults.connectionFailed(message.Local, err)
+			m.faults.handleConnectionFailed(message.Local, err)
 			return
 		}
 	}
@@ -66,10 +66,10 @@ func (m *monitor) deliver(e Event) {
 	switch e := e.(type) {
 	case RankMessage:
 		if err := m.handleMessage(e.Local, e.Message); err != nil {
-			m.faults.connectionFailed(e.Local, err)
+			m.faults.handleConnectionFailed(e.Local, err)
 		}
 	case ConnectionFailed:
-		m.faults.connectionFailed(e.Local, e.Err)
+		m.faults.handleConnectionFailed(e.Local, e.Err)
 	case Exited:
 		m.faults.handleExited(e)
 	}
@@ -80,7 +80,7 @@ func (m *monitor) deliver(e Event) {
 func (m *monitor) handleMessage(local int, message runner.Message) error {
 	switch msg := message.(type) {
 	case runner.Ready:
-		m.loader.rankReady(local, msg)
+		m.loader.handleRankReady(local, msg)
 	case runner.Stage:
 		m.handleStage(local, msg)
 	case runner.Step:
@@ -188,7 +188,7 @@ func (m *monitor) handleDispatched(e Dispatched) {
 	}
 	r.endDispatch()
 	if e.Err != nil {
-		m.dispatchFailed(r, dispatchError(e.Err))
+		m.handleDispatchFailed(r, dispatchError(e.Err))
 		return
 	}
 	m.reportStart(r, e)
@@ -199,7 +199,7 @@ func (m *monitor) handleDispatched(e Dispatched) {
 	}
 }
 
-func (m *monitor) dispatchFailed(r *run, e runner.Error) {
+func (m *monitor) handleDispatchFailed(r *run, e runner.Error) {
 	if !m.stopper.laneSurvives(r, e) {
 		m.stopper.failRun(r, 0, e)
 		return

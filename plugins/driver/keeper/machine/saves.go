@@ -99,8 +99,8 @@ func (s *saves) collect(action Collect) {
 
 func (s *saves) isUploading() bool { return s.uploads > 0 }
 
-// uploadEnded records the end of a shard's or a manifest's upload, whether or not it succeeded.
-func (s *saves) uploadEnded() { s.uploads-- }
+// recordUploadEnd records the end of a shard's or a manifest's upload, whether or not it succeeded.
+func (s *saves) recordUploadEnd() { s.uploads-- }
 
 // cancelUploads cancels the uploads of shards that will not become a checkpoint.
 func (s *saves) cancelUploads() {
@@ -181,13 +181,13 @@ func (s *saves) commit(order *linkpb.Commit) {
 	s.out.do(Commit{Run: s.order, Order: order, Own: own})
 }
 
-func (s *saves) commitEnded(step uint32, err error) {
+func (s *saves) recordCommitEnd(step uint32, err error) {
 	report := s.committedReport(step, err)
 	if err == nil {
 		s.committed = report
 	}
 	s.out.send(report)
-	s.uploadEnded()
+	s.recordUploadEnd()
 }
 
 func (s *saves) replay() []*linkpb.KeeperReport {

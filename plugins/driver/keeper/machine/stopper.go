@@ -150,12 +150,12 @@ func (s *stopper) cancelRanks(r *run) {
 	s.tryRelease(r)
 }
 
-func (s *stopper) rankStopped(r *run, local int) {
+func (s *stopper) handleRankStopped(r *run, local int) {
 	r.abort.markStopped(local)
 	s.tryRelease(r)
 }
 
-func (s *stopper) runKilled(e RunKilled) {
+func (s *stopper) handleRunKilled(e RunKilled) {
 	r := s.status.findLive(e.Attempt)
 	if r == nil || !r.isAborting() {
 		return

@@ -47,7 +47,7 @@ func (s *switcher) consume(e Event) bool {
 		models.HandleClosed(e.ID)
 	case ModelDiscarded:
 		if !models.Discard(e.ID) {
-			s.faults.pinDiscarded(e.Err)
+			s.faults.handlePinDiscarded(e.Err)
 		}
 	case MemorySampled:
 		models.HandleMemorySample(e.HeadroomBytes)
@@ -76,7 +76,7 @@ func (s *switcher) consumeMessage(local int, message runner.Message) bool {
 	case runner.Evicted:
 		models.HandleEvicted(local, msg.ID)
 	case runner.Ready:
-		s.rankWoke(local, msg)
+		s.handleRankWoke(local, msg)
 	default:
 		return false
 	}
@@ -87,15 +87,15 @@ func (s *switcher) consumeMessage(local int, message runner.Message) bool {
 func (s *switcher) handleHello(local int, hello runner.Hello) {
 	loading, err := s.parking.handleHello(local, hello)
 	if err != nil {
-		s.faults.connectionFailed(local, err)
+		s.faults.handleConnectionFailed(local, err)
 	} else if loading {
 		s.advance()
 	}
 }
 
-func (s *switcher) rankWoke(local int, msg runner.Ready) {
+func (s *switcher) handleRankWoke(local int, msg runner.Ready) {
 	if msg.ID == 0 {
-		s.faults.connectionFailed(local, fmt.Errorf("%w: ready has no id, although hello had parking", runner.ErrProtocol))
+		s.faults.handleConnectionFailed(local, fmt.Errorf("%w: ready has no id, although hello had parking", runner.ErrProtocol))
 		return
 	}
 	models := s.parking.models()
@@ -178,31 +178,31 @@ func (s *switcher) advance() {
 	switch {
 	case !s.parking.canSwitch():
 		if ended != nil {
-			s.firstLoadEnded(ended.Failure)
+			s.handleFirstLoadEnded(ended.Failure)
 		}
 	case ended == nil:
 		s.parking.reportChanges()
 	case ended.Failure == nil:
-		s.switchSucceeded(ended)
+		s.handleSwitchSucceeded(ended)
 	default:
-		s.switchFailed(ended)
+		s.handleSwitchFailed(ended)
 	}
 }
 
-// firstLoadEnded handles the end of the first load in the same way as for a runner that does not park.
-func (s *switcher) firstLoadEnded(f *modelset.Failure) {
+// handleFirstLoadEnded handles the end of the first load in the same way as for a runner that does not park.
+func (s *switcher) handleFirstLoadEnded(f *modelset.Failure) {
 	switch {
 	case f == nil:
 		s.parking.reportChanges()
-		s.loader.runnerReady()
+		s.loader.handleRunnerReady()
 	case f.Err != nil:
-		s.loader.startFailed(f.Err)
+		s.loader.handleStartFailed(f.Err)
 	default:
-		s.loader.runnerFailed(f.Local, runner.Error{Class: runnerClass(f.Class), Message: f.Message})
+		s.loader.handleRunnerFailed(f.Local, runner.Error{Class: runnerClass(f.Class), Message: f.Message})
 	}
 }
 
-func (s *switcher) switchSucceeded(sw *modelset.Switch) {
+func (s *switcher) handleSwitchSucceeded(sw *modelset.Switch) {
 	s.parking.reportChanges()
 	now := s.clock.Now()
 	took := now.Sub(sw.Began)
@@ -220,7 +220,7 @@ func (s *switcher) switchSucceeded(sw *modelset.Switch) {
 
 func positiveMillis(d time.Duration) uint32 { return uint32(max(d.Milliseconds(), 1)) }
 
-func (s *switcher) switchFailed(sw *modelset.Switch) {
+func (s *switcher) handleSwitchFailed(sw *modelset.Switch) {
 	f := *sw.Failure
 	if f.Err != nil {
 		f.Class = cmp.Or(nodeErrorClass(f.Err), runner.ClassLoad)

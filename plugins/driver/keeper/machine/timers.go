@@ -91,7 +91,7 @@ func (m *Machine) tick() {
 	case modelsTimer:
 		m.switcher.advance()
 	case leaseTimer:
-		m.watchdog.leaseExpired()
+		m.watchdog.handleLeaseExpired()
 	case graceTimer:
 		m.closer.endGrace()
 	case lockTimer:

@@ -73,13 +73,13 @@ func (t *transfers) discardPrefetchOf(a runner.Attempt) {
 	}
 }
 
-// runBegan hands the prefetched files over to the run.
-func (t *transfers) runBegan() {
+// handleRunStart hands the prefetched files over to the run.
+func (t *transfers) handleRunStart() {
 	t.prefetching = nil
 	t.clearWait()
 }
 
-func (t *transfers) checkpointProgressed() {
+func (t *transfers) handleCheckpointProgressed() {
 	run := t.prefetching
 	if r := t.status.current(); r != nil {
 		run = r.order

@@ -55,7 +55,7 @@ func (w *watchdog) leaseEnd() time.Time {
 	return w.contact.LeaderRenewedAt().Add(w.contact.LostAfter(w.status.current().order))
 }
 
-func (w *watchdog) leaseExpired() {
+func (w *watchdog) handleLeaseExpired() {
 	r := w.status.current()
 	if r.isInProgress() && r.lostPeers.isEmpty() { // any other run is already ending, so a pause would save no work
 		w.pause(r)
@@ -100,7 +100,7 @@ func (w *watchdog) releaseLock(r *run) {
 		silence.Round(time.Second), r.pause.lockPath())
 }
 
-func (w *watchdog) pauseFailed(err error) {
+func (w *watchdog) handlePauseFailed(err error) {
 	w.fail("failed to pause or resume the gang, which can write shared storage, during an outage of gangd: %v", err)
 }
 

@@ -38,8 +38,8 @@ func (w *worker) releaseFailure(at time.Time, wait time.Duration) (Exited, bool)
 	return e, true
 }
 
-// memberZeroSucceeded drops a withheld failure. Ranks that still run get the grace period to stop.
-func (w *worker) memberZeroSucceeded(grace time.Duration) {
+// handleMemberZeroSucceeded drops a withheld failure. Ranks that still run get the grace period to stop.
+func (w *worker) handleMemberZeroSucceeded(grace time.Duration) {
 	w.failure = nil
 	w.stopGrace = grace
 }

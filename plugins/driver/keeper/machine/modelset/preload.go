@@ -97,7 +97,7 @@ func (s *Set) declinePreload(m *model) {
 	s.backoff.pause(s.clock.Now(), PreloadPause)
 }
 
-func (s *Set) preloadFailed(m *model, f Failure) {
+func (s *Set) handlePreloadFailed(m *model, f Failure) {
 	if f.Class == runner.ClassUnsupported {
 		s.backoff.disable()
 		return
@@ -120,6 +120,6 @@ func (s *Set) expirePreload() {
 	now := s.clock.Now()
 	s.backoff.expire(now)
 	if m := s.preloading(); m != nil && !now.Before(s.preloadDeadline()) {
-		s.loadFailed(m, Failure{Err: fmt.Errorf("timed out after %v", s.preloadTimeout)})
+		s.handleLoadFailed(m, Failure{Err: fmt.Errorf("timed out after %v", s.preloadTimeout)})
 	}
 }

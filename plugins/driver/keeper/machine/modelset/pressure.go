@@ -1,7 +1,7 @@
 package modelset
 
-// HandleMemorySample records how much more memory the lane can safely use. If that is negative, it evicts models before the
-// kernel has to kill a rank.
+// HandleMemorySample records how much more memory the lane can safely use. If that is negative, it evicts models before
+// the kernel has to kill a rank.
 func (s *Set) HandleMemorySample(headroomBytes int64) {
 	s.models.setHeadroom(headroomBytes)
 	if headroomBytes >= 0 {

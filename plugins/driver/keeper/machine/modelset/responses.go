@@ -33,7 +33,7 @@ func (s *Set) HandleOpened(id int, files Files, err error) {
 	m.state = opened
 	m.files = files
 	if err != nil {
-		s.loadFailed(m, Failure{Err: err})
+		s.handleLoadFailed(m, Failure{Err: err})
 	}
 }
 
@@ -59,7 +59,7 @@ func (s *Set) HandleMeasured(id int, sharedBytes int64, err error) {
 		return
 	}
 	if err != nil {
-		s.loadFailed(m, Failure{Err: err})
+		s.handleLoadFailed(m, Failure{Err: err})
 		return
 	}
 	m.park(s.clock.Now())
@@ -99,7 +99,7 @@ func (s *Set) HandleWoke(local, id int) {
 func (s *Set) HandleFailure(local int, msg runner.ModelError) {
 	f := Failure{Local: local, Class: msg.Class, Message: msg.Message}
 	if m := s.models.findInState(msg.ID, waking); m != nil {
-		s.wakeFailed(m, f)
+		s.handleWakeFailed(m, f)
 		return
 	}
 	m := s.models.findInState(msg.ID, loading)
@@ -113,15 +113,15 @@ func (s *Set) HandleFailure(local int, msg runner.ModelError) {
 		}
 		s.models.evict(m)
 	default:
-		s.loadFailed(m, f)
+		s.handleLoadFailed(m, f)
 	}
 }
 
-// loadFailed records the failure of a load, and evicts the model. The failure of a background load does not fail a
+// handleLoadFailed records the failure of a load, and evicts the model. The failure of a background load does not fail a
 // switch that waited for it. That switch tries again in the foreground.
-func (s *Set) loadFailed(m *model, f Failure) {
+func (s *Set) handleLoadFailed(m *model, f Failure) {
 	if m.background {
-		s.preloadFailed(m, f)
+		s.handlePreloadFailed(m, f)
 	} else if s.switching.targets(m) {
 		s.switching.Failure = &f
 	}

@@ -235,8 +235,8 @@ func (s *Set) wakeTarget(m *model) {
 	s.models.wake(m)
 }
 
-// wakeFailed handles a failed wake. It also evicts the previous model, which may be stuck halfway off the GPUs.
-func (s *Set) wakeFailed(m *model, f Failure) {
+// handleWakeFailed handles a failed wake. It also evicts the previous model, which may be stuck halfway off the GPUs.
+func (s *Set) handleWakeFailed(m *model, f Failure) {
 	sw := s.switching
 	if sw.targets(m) {
 		if sw.recovery == reloaded {
