@@ -47,8 +47,8 @@ type uploadingHost struct {
 	hasSave bool
 }
 
-// driverUp records a host's pending uploads.
-func (d *drainGuard) driverUp(in msg.DriverUp) {
+// handleDriverUp records a host's pending uploads.
+func (d *drainGuard) handleDriverUp(in msg.DriverUp) {
 	if len(in.UUIDs) == 0 {
 		return
 	}
@@ -72,7 +72,7 @@ func (d *drainGuard) holdNodes() {
 		}
 		if node, _, _ := d.nodes.Locate(key); d.nodes.Observe(node).Eligible {
 			h.hasHoldJob = true
-			d.step.Act(msg.HoldNode{Node: node})
+			d.step.AddAction(msg.HoldNode{Node: node})
 		}
 	}
 }

@@ -36,41 +36,41 @@ func (c *Core) observeKeeper(in msg.KeeperReport) {
 		c.applyExitsOnceAllKnown(l.Run())
 	case msg.KeeperReady:
 		c.lanes.EndLoad(l)
-		c.launcher.laneReady(l)
+		c.launcher.handleLaneReady(l)
 	case msg.KeeperModelReady:
-		c.launcher.modelReady(l, in)
+		c.launcher.handleModelReady(l, in)
 	case msg.KeeperParking:
-		c.launcher.parkingReported(l, in)
+		c.launcher.handleParkingReported(l, in)
 	case msg.KeeperSwitchFailed:
-		c.launcher.switchFailed(l, in)
+		c.launcher.handleSwitchFailed(l, in)
 	case msg.KeeperAccepted:
-		c.launcher.startAccepted(l, in)
+		c.launcher.handleStartAccepted(l, in)
 		c.followMemberZero(l)
 	case msg.KeeperRanksDone:
-		c.ranksDone(l, in)
+		c.handleRanksDone(l, in)
 	case msg.KeeperStage:
 		c.gangs.ObserveStage(l, in)
 	case msg.KeeperStep:
 		c.watchdog.recordSteps(l, in)
 	case msg.KeeperSaved:
-		c.checkpoints.ShardsSaved(l, in)
+		c.checkpoints.HandleShardsSaved(l, in)
 	case msg.KeeperSaveStatus:
 		c.checkpoints.SaveStatus(l, in)
 	case msg.KeeperInterrupted:
-		c.checkpoints.Interrupted(l, in)
+		c.checkpoints.RecordSignalExit(l, in)
 	case msg.KeeperMissed:
 		c.checkpoints.SaveMissed(in)
 	case msg.KeeperCommitted:
-		c.checkpoints.Committed(in)
+		c.checkpoints.HandleCommitResult(in)
 	case msg.KeeperPrefetched:
-		c.launcher.prefetched(l, in)
+		c.launcher.handlePrefetched(l, in)
 	case msg.KeeperCheckpointProgress:
-		c.gangs.Transferring(l, in.Run)
-		c.checkpoints.Progressed(l, in)
+		c.gangs.MarkTransferring(l, in.Run)
+		c.checkpoints.ExtendTransferDeadline(l, in)
 	case msg.KeeperActivity:
 		c.gangs.ObserveActivity(l, in)
 	case msg.KeeperStoreWait:
-		c.storeWaitChanged(l, in)
+		c.handleStoreWaitChanged(l, in)
 	case msg.KeeperPaused:
 		c.lanes.ObservePause(l, in)
 	case msg.KeeperClocks:
@@ -80,41 +80,42 @@ func (c *Core) observeKeeper(in msg.KeeperReport) {
 			c.lanes.Retire(l) // the lane's files are deleted only when it closes
 		}
 	case msg.KeeperResult:
-		c.resultReported(l, in)
+		c.handleResultReported(l, in)
 	case msg.KeeperError:
-		c.runnerError(l, in)
+		c.handleRunnerError(l, in)
 	case msg.KeeperWarning:
 		c.watchdog.runnerWarning(l, in)
 	case msg.KeeperRankExit:
-		c.rankExited(l, in)
+		c.handleRankExited(l, in)
 	case msg.KeeperEnded:
-		c.runEnded(l, in)
+		c.handleRunEnded(l, in)
 	case msg.KeeperRefused:
-		c.orderRefused(l, in)
+		c.handleOrderRefused(l, in)
 	case msg.KeeperClosed:
-		c.keeperClosed(l, in)
+		c.handleKeeperClosed(l, in)
 	default:
-		c.step.Fault("unknown input type %T", in)
+		c.step.ReportInternalError("unknown input type %T", in)
 	}
 }
 
-// resultReported records a member's result. If the attempt is no longer active, the result is kept as partial output.
-func (c *Core) resultReported(l *lanes.Lane, in msg.KeeperResult) {
+// handleResultReported records a member's result. If the attempt is no longer active, the result is kept as partial
+// output.
+func (c *Core) handleResultReported(l *lanes.Lane, in msg.KeeperResult) {
 	if g := c.gangs.OfRun(in.Run); g != nil && in.Exited && l.Run() == in.Run {
-		c.gangs.MemberExited(g, l.Member(), in)
-	} else if g := c.gangs.Active(in.Run); g != nil {
+		c.gangs.RecordProgramSuccess(g, l.Member(), in)
+	} else if g := c.gangs.ActiveOfRun(in.Run); g != nil {
 		c.gangs.AddResult(g, l.Member(), in)
 	} else if l.Run() == in.Run {
 		c.gangs.KeepAsPartial(in.Run, l.Member(), in.Artifact, in.Warning)
 	}
 }
 
-// storeWaitChanged handles a keeper's report that it has started or stopped waiting for the blob store.
-func (c *Core) storeWaitChanged(l *lanes.Lane, in msg.KeeperStoreWait) {
+// handleStoreWaitChanged handles a keeper's report that it has started or stopped waiting for the blob store.
+func (c *Core) handleStoreWaitChanged(l *lanes.Lane, in msg.KeeperStoreWait) {
 	if l.Run() != in.Run {
 		return
 	}
-	g := c.gangs.Active(in.Run)
+	g := c.gangs.ActiveOfRun(in.Run)
 	if g == nil {
 		if l.Yielding() && in.Result && in.Err != "" { // a yield would wait for the blocked upload
 			c.stopper.endLane(l, l.YieldReason())
@@ -123,25 +124,26 @@ func (c *Core) storeWaitChanged(l *lanes.Lane, in msg.KeeperStoreWait) {
 	}
 	if c.lanes.ObserveStoreWait(l, in) {
 		if !in.Locked {
-			c.probes.SuspectStore(l.Node())
+			c.probes.ScheduleStoreCheck(l.Node())
 		}
 		c.step.Log("gang is waiting for the blob store", "gang", g.ID(), "node", c.nodes.Name(l.Node()), "error", step.Elide(in.Err, step.MaxCause))
 	}
-	c.gangs.StoreWaited(g)
+	c.gangs.RecordStoreWait(g)
 	c.gangs.ExtendBarrier(g, c.step.Now().Add(c.cfg.readyTimeout(g)))
 	if g.OnlyUploadsLeft() {
-		c.engine.Ending(g.Run()) // preempting it would discard finished work
+		c.engine.ReportEnding(g.Run()) // preempting it would discard finished work
 	}
 	c.step.Notify(g.ID())
 }
 
-// runEnded handles the end of a run in one lane. If the run failed, the keeper has usually reported the cause earlier.
-func (c *Core) runEnded(l *lanes.Lane, in msg.KeeperEnded) {
+// handleRunEnded handles the end of a run in one lane. If the run failed, the keeper has usually reported the cause
+// earlier.
+func (c *Core) handleRunEnded(l *lanes.Lane, in msg.KeeperEnded) {
 	if l.Run() != in.Run {
 		return
 	}
 	if in.Uploading {
-		c.pools.OutputSpooled(l)
+		c.pools.HandleOutputSpooled(l)
 	}
 	if in.Uploading && in.Outcome != msg.OutcomeSucceeded {
 		c.gangs.ExpectPartial(in.Run, l.Member())
@@ -153,11 +155,11 @@ func (c *Core) runEnded(l *lanes.Lane, in msg.KeeperEnded) {
 	}
 	where := fmt.Sprintf("member %d on %s", l.Member(), c.nodes.Name(l.Node()))
 	if in.Outcome == msg.OutcomeYielded || l.Yielding() && in.Outcome == msg.OutcomeSucceeded {
-		if g := c.gangs.Active(in.Run); g != nil { // the restore of a Consul snapshot has erased the stop request
+		if g := c.gangs.ActiveOfRun(in.Run); g != nil { // the restore of a Consul snapshot has erased the stop request
 			c.stopper.stop(g, gang.Preempting, "", where+" left the run, but Consul has no record of a stop request", l)
 		}
 		if l.Run() == in.Run {
-			c.stopper.laneVacated(l)
+			c.stopper.handleLaneVacated(l)
 		}
 		return
 	}
@@ -166,12 +168,12 @@ func (c *Core) runEnded(l *lanes.Lane, in msg.KeeperEnded) {
 		c.stopper.endedByNomad(l, fmt.Sprintf("%s was stopped through Nomad (job stop, drain or missed heartbeat): %s", where, in.Message))
 		return
 	}
-	switch g := c.gangs.Active(in.Run); {
+	switch g := c.gangs.ActiveOfRun(in.Run); {
 	case g == nil:
-	case in.Outcome == msg.OutcomeSucceeded && l.Stage() < lanes.Accepted:
+	case in.Outcome == msg.OutcomeSucceeded && l.Stage() < lanes.RunAccepted:
 		c.stopper.Fail(g, failure.RunnerFailed, where+" reported success for a run that it never started", l)
 	case in.Outcome == msg.OutcomeSucceeded:
-		c.lanes.Succeeded(l)
+		c.lanes.MarkSucceeded(l)
 		c.stopper.finish(g)
 		c.freeFinishedMember(g, l)
 	case in.Outcome == msg.OutcomeLeaseExpired:
@@ -192,30 +194,31 @@ func (c *Core) freeFinishedMember(g *gangs.Gang, l *lanes.Lane) {
 	if g.Spec().LoadTogether {
 		return // another gang that took only this lane would unload the model from all the lanes
 	}
-	if g.IsPlainProgram() || l.Resets() {
+	if g.IsOrdinaryProgram() || l.ResetsBetweenGangs() {
 		return // the gang's other members may run for days, and must remain preemptible
 	}
 	if g.State() == gang.Running && c.lanes.Reusable(l) {
-		c.engine.Ending(g.Run()) // the gang's other GPUs will soon be free too
-		c.stopper.laneVacated(l)
+		c.engine.ReportEnding(g.Run()) // the gang's other GPUs will soon be free too
+		c.stopper.handleLaneVacated(l)
 	}
 }
 
-// orderRefused handles an order that a keeper rejected. A keeper rejects a stop if its run has already ended, but the
-// lane must still be vacated or closed.
-func (c *Core) orderRefused(l *lanes.Lane, in msg.KeeperRefused) {
+// handleOrderRefused handles an order that a keeper rejected. A keeper rejects a stop if its run has already ended, but
+// the lane must still be vacated or closed.
+func (c *Core) handleOrderRefused(l *lanes.Lane, in msg.KeeperRefused) {
 	switch {
 	case l.Yielding() && l.Run() == in.Run:
-		c.stopper.laneVacated(l)
+		c.stopper.handleLaneVacated(l)
 	case l.State() == gang.LaneClosing && l.Run() == in.Run:
-		c.step.Act(msg.CloseLane{To: l.Keeper(), Reason: l.Why()})
+		c.step.AddAction(msg.CloseLane{To: l.Keeper(), Reason: l.Why()})
 	default:
 		c.step.Log("keeper rejected an order", "lane", in.Lane, "gang", in.Run.Gang, "attempt", in.Run.Attempt, "reason", in.Reason)
 	}
 }
 
-// published handles the result of publishing a gang's manifest. The gang holds no GPUs while a publication is retried.
-func (c *Core) published(in msg.Published) {
+// handlePublishResult handles the result of publishing a gang's manifest. The gang holds no GPUs while a publication is
+// retried.
+func (c *Core) handlePublishResult(in msg.Published) {
 	switch g := c.gangs.OfRun(in.Run); {
 	case g == nil || g.State() != gang.Finishing:
 	case in.Err == nil:
@@ -225,22 +228,22 @@ func (c *Core) published(in msg.Published) {
 		c.results.Abandon(g)
 		c.stopper.stop(g, gang.Stopping, gang.Failed, fmt.Sprintf("failed to publish result: %v", in.Err), nil)
 	case errors.Is(in.Err, msg.ErrUploadDamaged), errors.Is(in.Err, msg.ErrNotUploaded) && c.uploadIsLost(g):
-		c.stopper.uploadLost(g, in.Err)
+		c.stopper.handleUploadLost(g, in.Err)
 	default:
 		if errors.Is(in.Err, msg.ErrResultMissing) && !g.Publication().Missing {
 			for _, m := range g.Members() { // one of the nodes may have lost its mount
-				c.probes.SuspectStore(m.Node)
+				c.probes.ScheduleStoreCheck(m.Node)
 			}
 		}
 		c.results.RetryLater(g, in.Err)
 	}
 }
 
-// keeperClosed handles a lane whose runner has exited. If that was unexpected, its gang stops too.
-func (c *Core) keeperClosed(l *lanes.Lane, in msg.KeeperClosed) {
+// handleKeeperClosed handles a lane whose runner has exited. If that was unexpected, its gang stops too.
+func (c *Core) handleKeeperClosed(l *lanes.Lane, in msg.KeeperClosed) {
 	c.lanes.Retire(l)
 	if in.NoProgram {
-		c.stopper.templateRejected(l, "could not start its program", in.Reason)
+		c.stopper.handleTemplateRejected(l, "could not start its program", in.Reason)
 	}
 	switch {
 	case in.ByNomad:
@@ -250,12 +253,12 @@ func (c *Core) keeperClosed(l *lanes.Lane, in msg.KeeperClosed) {
 	default:
 		c.stopper.failLost(l, in.Reason)
 	}
-	c.stopper.laneClosed(l)
+	c.stopper.handleLaneClosed(l)
 	c.applyPostponedEnd(l)
 }
 
-// runnerError handles a runner's report of a failure. It overrides an earlier report of a lost peer.
-func (c *Core) runnerError(l *lanes.Lane, in msg.KeeperError) {
+// handleRunnerError handles a runner's report of a failure. It overrides an earlier report of a lost peer.
+func (c *Core) handleRunnerError(l *lanes.Lane, in msg.KeeperError) {
 	if in.Class == weights.ErrorClass && l.Pins() != "" {
 		c.weightsUnusable(l, in.Message)
 		return
@@ -272,26 +275,26 @@ func (c *Core) runnerError(l *lanes.Lane, in msg.KeeperError) {
 		c.lanes.Retire(l)
 	}
 	if in.Class == gang.ClassExit && in.ExitCode != 0 { // only a keeper sets the code, so the message is the keeper's
-		c.programFailed(l, in.Run, fmt.Sprintf("rank %d: %s", in.Rank, in.Message), in.ExitCode)
+		c.handleProgramFailed(l, in.Run, fmt.Sprintf("rank %d: %s", in.Rank, in.Message), in.ExitCode)
 		return
 	}
 	why := fmt.Sprintf("rank %d: %s: %s", in.Rank, in.Class, in.Message)
 	g := c.gangs.OfRun(in.Run)
-	if g == nil || c.gangs.Active(in.Run) == nil && !g.CauseGuessed() {
+	if g == nil || c.gangs.ActiveOfRun(in.Run) == nil && !g.CauseGuessed() {
 		return
 	}
 	if kind, _, _ := c.disks.Explain(g); (kind != "" || g.JustResumed(c.step.Now())) && !in.Refusal {
 		in.Retryable = true // runners report ENOSPC and timeouts like any uncaught exception
 	}
 	switch {
-	case in.Class == msg.ClassBadCheckpoint && g.Resumed() != nil:
-		c.stopper.checkpointRejected(g, l, why)
+	case in.Class == msg.ClassBadCheckpoint && g.ResumeCheckpoint() != nil:
+		c.stopper.handleCheckpointRejected(g, l, why)
 	case in.Class == msg.ClassCorrupt || in.Class == msg.ClassDisputed || in.Class == msg.ClassNotFinite:
 		c.watchdog.wrongResult(g, l, in, why)
 	case in.Class == msg.ClassPeerLost && g.CauseGuessed():
 	case in.Class == msg.ClassPeerLost:
 		c.stopper.Fail(g, failure.RanksStalled, why, l)
-		c.gangs.PeerLost(g)
+		c.gangs.MarkPeerLost(g)
 	case !in.Retryable:
 		if g.CauseGuessed() {
 			c.gangs.CorrectAndRefund(g, l, failure.Fatal, why)
@@ -306,16 +309,16 @@ func (c *Core) runnerError(l *lanes.Lane, in msg.KeeperError) {
 	c.gangs.RecordExit(g, in.ExitCode)
 }
 
-// rankExited handles a rank's unexpected exit. It overrides an earlier report of a lost peer.
-func (c *Core) rankExited(l *lanes.Lane, in msg.KeeperRankExit) {
+// handleRankExited handles a rank's unexpected exit. It overrides an earlier report of a lost peer.
+func (c *Core) handleRankExited(l *lanes.Lane, in msg.KeeperRankExit) {
 	c.lanes.Retire(l)
 	if c.handleParkingOOM(l, in) {
 		return
 	}
 	why := fmt.Sprintf("rank %d on %s exited unexpectedly: %s", in.Rank, c.nodes.Name(l.Node()), in.Message)
-	if g := c.gangs.OfRun(in.Run); g != nil && g.IsPlainProgram() {
-		c.programFailed(l, in.Run, why, in.ExitCode)
-	} else if g := c.gangs.Active(in.Run); g != nil {
+	if g := c.gangs.OfRun(in.Run); g != nil && g.IsOrdinaryProgram() {
+		c.handleProgramFailed(l, in.Run, why, in.ExitCode)
+	} else if g := c.gangs.ActiveOfRun(in.Run); g != nil {
 		c.stopper.Fail(g, failure.RunnerFailed, why, l)
 		c.gangs.RecordExit(g, in.ExitCode)
 	} else if g := c.gangs.OfRun(in.Run); g != nil && g.CauseGuessed() {
@@ -349,7 +352,7 @@ func (c *Core) mountHung(l *lanes.Lane, in msg.KeeperError) {
 func (c *Core) weightsUnusable(l *lanes.Lane, message string) {
 	c.lanes.Retire(l)
 	for digest := range strings.SplitSeq(l.Pins(), "+") {
-		c.caches.Tree().Suspect(c.step.Now(), l.Node(), digest)
+		c.caches.Tree().RequestReverify(c.step.Now(), l.Node(), digest)
 	}
 	why := fmt.Sprintf("node %s: %s", c.nodes.Name(l.Node()), message)
 	if c.gangs.OfRun(l.Run()) == nil {

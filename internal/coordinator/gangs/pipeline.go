@@ -25,7 +25,7 @@ func (q *Queue) AdvancePipelines(end func(g *Gang, outcome gang.State, why strin
 		ids := step.SortedKeys(due)
 		clear(due) // ending a gang can make further groups due
 		for _, id := range ids {
-			q.step.Cut() // store a dependency's end before its consequences
+			q.step.EndBatch() // store a dependency's end before its consequences
 			q.advanceGroup(q.gangs.Elements(id), end)
 		}
 	}
@@ -76,7 +76,7 @@ func (q *Queue) unblock(g *Gang) {
 	r.Times.Queued = max(r.Times.Queued, gang.Millis(q.step.Now()))
 	if r.Attempt == 0 {
 		r.Unblocked = gang.Millis(q.step.Now())
-		q.describer.Arrived(g)
+		q.describer.RecordArrival(g)
 	}
 	if !q.step.Now().Before(g.notBefore) {
 		q.enqueue(g)
@@ -207,7 +207,7 @@ func (x *Index) CheckInputs(g *Gang) error {
 
 // PipelineRun returns the array index and inputs of a gang, or nil if it has neither.
 func (x *Index) PipelineRun(g *Gang) *gang.PipelineRun {
-	if g.rec.Array == nil && !g.spec.TakesOutputs() {
+	if g.rec.Array == nil && !g.spec.HasInputsFromDependencies() {
 		return nil
 	}
 	run := &gang.PipelineRun{Array: g.rec.Array, Inputs: make(map[string][]gang.InputPart)}

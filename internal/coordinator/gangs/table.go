@@ -38,7 +38,7 @@ func NewTable(s *step.Step, engine *feed.Engine, registry *templates.Registry, n
 func (t *Table) move(g *Gang, to gang.State) bool {
 	next, err := g.rec.State.Next(to)
 	if err != nil {
-		t.step.Fault("change state of gang %s: %w", g.rec.ID, err)
+		t.step.ReportInternalError("change state of gang %s: %w", g.rec.ID, err)
 		return false
 	}
 	t.edit(g).State = next
@@ -62,7 +62,7 @@ func (t *Table) End(g *Gang, outcome gang.State, why string) bool {
 	g.cause = causeKnown
 	g.lanes = nil
 	t.eraseSecrets(g)
-	t.pipelines.ended(g)
+	t.pipelines.recordEnd(g)
 	t.recordEnding(g)
 	t.liveTotal--
 	t.live[r.Tenant]--
@@ -134,7 +134,7 @@ func (t *Table) Restore(rec *gang.Record, spec *gang.Spec) *Gang {
 	if g.specLost {
 		g.spec = &gang.Spec{Name: string(rec.ID), Template: rec.Template, Tenant: rec.Tenant, Tier: rec.Tier, GPUs: rec.GPUs}
 		if !rec.State.Terminal() {
-			t.step.Fault("restore gang %s: its specification is missing from Consul; its parameters are lost", rec.ID)
+			t.step.ReportInternalError("restore gang %s: its specification is missing from Consul; its parameters are lost", rec.ID)
 		}
 	}
 	g.rec.UpgradeRetention(g.spec)

@@ -6,8 +6,8 @@ import (
 	. "github.com/gangd/gangd/internal/sim/scenariotest"
 )
 
-// history adds the checks of TestMonth_Properties to a History.
-type history struct {
+// historyChecker checks a simulation's History for TestMonth_Properties. Its methods are in month_test.go.
+type historyChecker struct {
 	*History
 	t *testing.T
 }

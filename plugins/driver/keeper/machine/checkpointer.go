@@ -38,7 +38,7 @@ func (c *checkpointer) saveBySignal(r *run, order *linkpb.Save) {
 		r.signals.Begin(order, term)
 		r.saves.collect(collectAction(r, order))
 	case savesignal.Release:
-		r.signals.Settle(c.clock.Now())
+		r.signals.MarkSaveWritten(c.clock.Now())
 		c.out.do(Release{Version: order.GetVersion(), Local: order.GetLocal(), Model: c.readiness.modelDigest()})
 	case savesignal.Repeat:
 		r.saves.repeatResponse()
@@ -77,13 +77,13 @@ func awaitsSave(r *run, step, round int) bool {
 	return r.saves.awaits(step) && r.signals.Round() == round
 }
 
-func (c *checkpointer) saveObserved(e SaveObserved) {
+func (c *checkpointer) handleSaveObserved(e SaveObserved) {
 	r := c.status.find(e.Attempt)
 	if r == nil || !awaitsSave(r, e.Step, e.Round) {
 		return
 	}
 	if !e.Signalled {
-		r.signals.NotSent()
+		r.signals.MarkNotSent()
 	}
 	observed := &linkpb.SaveStatus{
 		Gang:       e.Attempt.Gang,
@@ -117,14 +117,14 @@ func (c *checkpointer) handleUploaded(e Uploaded) {
 	if awaitsSave(r, e.Step, e.Round) && !r.isAborting() && !programEnded {
 		c.recordShard(r, e)
 	}
-	r.saves.uploadEnded()
+	r.saves.recordUploadEnd()
 	c.finisher.advance(r)
 }
 
 // recordShard reports the save once the shards of all ranks are durable, or one has failed.
 func (c *checkpointer) recordShard(r *run, e Uploaded) {
 	if e.Unsignalled {
-		r.signals.NotSent()
+		r.signals.MarkNotSent()
 	}
 	if e.Err != nil && r.hasAllResults() { // the keeper cancelled the upload when the ranks finished
 		r.saves.miss()
@@ -154,7 +154,7 @@ func (c *checkpointer) commit(order *linkpb.Commit) {
 
 func (c *checkpointer) handleCommitted(e Committed) {
 	if r := c.status.find(e.Attempt); r != nil {
-		r.saves.commitEnded(e.Step, e.Err)
+		r.saves.recordCommitEnd(e.Step, e.Err)
 		c.finisher.advance(r)
 	}
 }

@@ -37,7 +37,7 @@ func (w *watchdog) handleAdmitted(a *linkpb.Admitted) (postponed []Event) {
 	if r != nil && !w.contact.Confirmed() {
 		r.worker.restartWait(w.clock.Now()) // member 0 may also have to reconnect
 	}
-	w.contact.Admitted()
+	w.contact.MarkAdmitted()
 	w.renew(a.GetLeaseMillis(), w.contact.Term())
 
 	if w.status.isPaused() && a.GetResume() {
@@ -55,7 +55,7 @@ func (w *watchdog) leaseEnd() time.Time {
 	return w.contact.LeaderRenewedAt().Add(w.contact.LostAfter(w.status.current().order))
 }
 
-func (w *watchdog) leaseExpired() {
+func (w *watchdog) handleLeaseExpired() {
 	r := w.status.current()
 	if r.isInProgress() && r.lostPeers.isEmpty() { // any other run is already ending, so a pause would save no work
 		w.pause(r)
@@ -100,7 +100,7 @@ func (w *watchdog) releaseLock(r *run) {
 		silence.Round(time.Second), r.pause.lockPath())
 }
 
-func (w *watchdog) pauseFailed(err error) {
+func (w *watchdog) handlePauseFailed(err error) {
 	w.fail("failed to pause or resume the gang, which can write shared storage, during an outage of gangd: %v", err)
 }
 
