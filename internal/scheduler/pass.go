@@ -189,7 +189,7 @@ func cheapestOption(c *place.Chooser) *place.Option {
 		reserve.OfferWarmWait(c, closed)
 	}
 	lightLoad := warm && mayPreempt && c.LightlyLoaded()
-	// Try a cold start first: a preemption would only make the victim load its model instead.
+	// Under a light load, try a cold start first: a preemption would only make the victim load its model instead.
 	c.EachSize(mayStart && lightLoad, place.Anywhere, c.OfferStart)
 	if mayPreempt && warm && !c.Satisfied {
 		c.EachSize(true, place.OnWarm, offerPreemption)

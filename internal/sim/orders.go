@@ -68,8 +68,8 @@ func (w *world) runningAttempt(id gang.ID, number int) (*attempt, error) {
 	return j.attempt, nil
 }
 
-// stop executes a stop order. The attempt ends immediately for a hard stop, or if it is still loading and has nothing
-// to save. Otherwise it ends after saving.
+// stop executes a stop order. The attempt ends immediately for a hard stop, or if it cannot checkpoint or is still
+// loading. Otherwise it ends after saving, or when its grace period ends.
 func (w *world) stop(a *attempt, d scheduler.Stop) {
 	switch d.Cause {
 	case scheduler.Preempted:

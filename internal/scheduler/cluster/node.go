@@ -132,7 +132,8 @@ const (
 	Free View = iota
 	// Usable is the resources that a member could have if no gang were running.
 	Usable
-	// Total is Usable plus the resources of unhealthy GPUs and unschedulable nodes.
+	// Total is Usable plus the resources of unhealthy GPUs and unschedulable nodes, and the CPU and memory that other
+	// jobs hold (Spec.Foreign).
 	Total
 	numViews
 )

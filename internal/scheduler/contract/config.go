@@ -17,8 +17,9 @@ type Tier struct {
 	// Grace is the longest that a gang of this tier waits for a victim to checkpoint and stop, including a victim
 	// that borrowed guaranteed GPUs.
 	Grace time.Duration `json:"grace_ns,omitempty"`
-	// ScaledGrace extends Grace to the time that a victim needs to save, up to MaxWait. It applies only if a hard
-	// stop would lose far more time than the save takes.
+	// ScaledGrace extends Grace to the time that a victim needs to save, up to MaxWait. It applies only if a hard stop
+	// would lose far more time than the save takes, or if a preemption has already destroyed the victim's work
+	// (Gang.Lost).
 	ScaledGrace bool `json:"scaled_grace,omitempty"`
 	// MinShare is the fraction of the cluster's GPUs that the tier gets under contention, regardless of higher tiers.
 	MinShare float64 `json:"min_share,omitempty"`

@@ -21,8 +21,8 @@ type Start struct {
 	// Warm counts the members that find their model's weights in GPU memory.
 	Warm int           `json:"warm,omitempty"`
 	Done time.Duration `json:"done_ns,omitempty"`
-	// Owed is set if the gang starts under a min_share or within a guarantee. The gang is protected from preemption
-	// only while it stays within that share or guarantee.
+	// Owed is set if the gang starts under a min_share or within a guarantee. That share or guarantee protects the gang
+	// only while the gang stays within it.
 	Owed bool `json:"owed,omitempty"`
 	// Rankings has an entry for each member if any of them switches a lane's model. The entry of such
 	// a member lists the lane keys of the lane's other models, most valuable first.

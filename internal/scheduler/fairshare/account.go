@@ -75,7 +75,7 @@ type Account struct {
 	Tenant
 	Waiting int // the number of pending gangs
 	Running int // the GPUs that the account's runs hold
-	Planned int // the additional GPUs that are held for gangs that wait for their victims to stop
+	Planned int // the additional GPUs that plans hold for the account's preemptors, resizes and moves
 	// Surcharge is the extra GPUs that the account is charged for runs whose dominant resource is CPU or memory.
 	Surcharge int
 	// Backfilled counts the GPUs of runs that started ahead of one of the account's older gangs.

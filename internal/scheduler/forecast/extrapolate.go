@@ -35,7 +35,7 @@ func (q *queueForecast) extrapolate(rules scheduler.Config) {
 		for _, quota := range quotas[p.Spec.Tenant] {
 			start = latest(start, quota.await(gpus))
 		}
-		if !start.After(cluster.now) { // A gang that starts later waits for its quota, and delays no other tenant.
+		if !start.After(cluster.now) { // A gang that waits for its quota or backs off delays no other tenant.
 			start = cluster.await(gpus)
 			cluster.hold(gpus, start.Add(scale(run, 1/max(throughput[p.Spec.Tier], minThroughput))))
 		}

@@ -30,11 +30,11 @@ type tree struct {
 	model string
 	// levels[level+1] lists the domains of a level in topology order. Level -1 is the cluster.
 	levels [][]branch
-	// maxNodes[level+1][gpusPerMember] is the largest number of nodes with k GPUs in any domain of a level, ignoring reservations.
+	// maxNodes[level+1][k] is the largest number of nodes with k GPUs in any domain of a level, ignoring reservations.
 	maxNodes [][]int
 }
 
-// branch is a domain in a tree. atLeast[gpusPerMember] counts its nodes that would have at least k GPUs.
+// branch is a domain in a tree. atLeast[k] counts its nodes that would have at least k GPUs.
 type branch struct {
 	domain  *cluster.Domain
 	parent  int // the index of its parent in the level above
@@ -67,7 +67,7 @@ func (sel *Selector) Clearable(bound *Bound, size placement.Size, model string) 
 	return out
 }
 
-// ComputeBound recomputes p from the holdings of all candidates, reusing its memory.
+// ComputeBound recomputes bound from the holdings of all candidates, reusing its memory.
 func (sel *Selector) ComputeBound(bound *Bound, all iter.Seq[*Holding]) {
 	bound.generation = sel.calendar.Generation()
 	bound.applied = 0

@@ -33,7 +33,7 @@ type search struct {
 	spent map[*Budget]float64
 	// cutoff is a time. The search cannot use GPUs that are reserved before it.
 	cutoff int64
-	// hostBuf, hostsOfBuf and occupants are the backing arrays of hosts, hostsOf and host.maxOccupants. While the hosts
+	// hostBuf, hostsOfBuf and occupants are the backing arrays of hosts, hostsOf and host.on. While the hosts
 	// are being collected, byNode holds them, indexed by Node.Index. Only its entries from first to last are in use.
 	hostBuf     []host
 	hostsOfBuf  []*host
@@ -47,9 +47,9 @@ type host struct {
 	node *cluster.Node
 	free cluster.Mask
 	left cluster.Resources
-	// occupants lists the candidates that hold resources on the node, cheapest first.
+	// on lists the candidates that hold resources on the node, cheapest first.
 	on           []occupant
-	maxOccupants int // an upper bound on the length of occupants
+	maxOccupants int // an upper bound on the length of on
 	// price is the additional loss needed to fit a member here, given the victims chosen so far. It is infinite if no
 	// member can fit. taken is set once the host is assigned a member.
 	price float64

@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	// A background load evicts a parked model only if the new model has preloadGain times its value. After a failed
-	// load, a lane waits for the load time, and at least for preloadRetry.
+	// A background load evicts a parked model only if the new model has over preloadGain times its value, or if the
+	// load is for a gang that has reserved the lane. After a failed load, a lane waits for the load time, and at least
+	// for preloadRetry.
 	preloadGain  = 2
 	preloadRetry = 10 * time.Second
 	// Every preloadPeriod, a round visits preloadNodes nodes and considers the best preloadModels models of each family.

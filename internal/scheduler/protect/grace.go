@@ -8,8 +8,8 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// A grace period is extended only if a hard stop would lose lossPerSave times as much run time as a save takes. The
-// factor is 2 because both the victim and its preemptor wait for the save.
+// A scaled grace period is extended if a hard stop would lose lossPerSave times as much run time as a save takes.
+// HaltFor has the other cases. The factor is 2 because both the victim and its preemptor wait for the save.
 const lossPerSave = 2
 
 // MaxWait returns the longest that a tier's gangs wait for a victim's protection and its save together.

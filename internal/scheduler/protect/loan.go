@@ -9,9 +9,9 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// MayRecall reports whether a gang may take back the GPUs that a run holds on loan. The lender always may. Another
-// gang may if its reservation depends on the loan, and the run either backfilled past that gang too or would lose no
-// work.
+// MayRecall reports whether a gang may take back the GPUs that a run holds on loan. No gang may unless Config.Reclaims
+// is true. The lender then always may. Another gang may if its reservation depends on the loan, and the run either
+// backfilled past that gang too or would lose no work.
 func MayRecall(e *state.Engine, r *state.Run, pending *state.Pending) bool {
 	switch {
 	case r.Loan.Lender == "" || !e.Config.Reclaims():

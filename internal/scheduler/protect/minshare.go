@@ -10,9 +10,9 @@ import (
 
 const explainMinShare = "is within its tier's min_share"
 
-// protectMinShare protects a run while its tier is within its min_share. There are two exceptions. During a review,
-// the gang may stop a run that blocks more GPUs than the share. A short gang that is stuck (Claim.Stuck) may borrow
-// the run's GPUs for a turn.
+// protectMinShare protects a run while its tier is within its min_share. There are three exceptions. The share does not
+// protect a run from a gang that is wider than the share (Rules.Surplus). During a review, the gang may stop a run that
+// blocks more GPUs than the share. A short gang that is stuck (Claim.Stuck) may borrow the run's GPUs for a turn.
 func (c *Claim) protectMinShare(v *Verdict, r *state.Run) {
 	surplus := entitlement.Of(c.Engine).Surplus(r.Tier, c.GPUs)
 	reviewed := c.MaxGround >= ByMove

@@ -72,7 +72,7 @@ func (t *PlanTable) Add(p *Plan) {
 	t.All = append(t.All, p)
 }
 
-// Remove drops a plan. w is its pending owner, or nil.
+// Remove drops a plan. pending is its pending owner, or nil.
 func (t *PlanTable) Remove(p *Plan, pending *Pending) {
 	if at := slices.Index(t.All, p); at >= 0 {
 		p.Tenant.AddPlanned(-p.AddedGPUs)

@@ -48,8 +48,8 @@ type TenantLine struct {
 	queue.Queue[*Pending]
 	Deadlines     DeadlineIndex
 	RequestedGPUs int // the total of the gangs that are not suspended
-	// CursorOwner is the ID of the order.Ordering that last moved the cursor of the embedded Queue. Any other
-	// CursorOwner must rewind the cursor first.
+	// CursorOwner is the ID of the order.Ordering that last moved the cursor of the embedded Queue. Any other Ordering
+	// must rewind the cursor first.
 	CursorOwner uint64
 }
 

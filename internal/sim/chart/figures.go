@@ -269,7 +269,7 @@ func (r *Recorder) drawAllocation(row *nodeGroup, edges []float64, y float64, pa
 const failureWidth = 3
 
 // drawFailures marks the columns in which a node or GPU of a row failed, however briefly. drawAllocation shows only
-// drawFailures that last for half of a column, which few do in a long simulation.
+// failures that last for half of a column, which few do in a long simulation.
 func (r *Recorder) drawFailures(row *nodeGroup, edges []float64, y float64, paths map[string]*path) {
 	failed := make([]bool, len(edges)-1)
 	for _, e := range r.scenario.Events {

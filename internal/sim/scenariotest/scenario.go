@@ -24,7 +24,7 @@ const (
 	// MaxWait is the longest that a gang waits for the gang that it preempts, including that gang's protected time
 	// and its save.
 	MaxWait = 15 * time.Minute
-	// Reviewed is a time by which the scheduler has certainly completed a reclaim or a move that was due.
+	// Reviewed is ample time for the scheduler to complete a reclaim or a move.
 	Reviewed = 30 * time.Minute
 )
 

@@ -75,7 +75,8 @@ func (r *reader) readJob() (j Job, err error) {
 	return j, err
 }
 
-// checkRow returns a skipReason if the current row does not describe a job, and an *Error if it has the wrong number of fields.
+// checkRow returns a skipReason if the current row does not describe a job, and an *Error if it has too many fields or
+// is an SWF record with too few.
 func (r *reader) checkRow() error {
 	switch {
 	case r.unaligned:

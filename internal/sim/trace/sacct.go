@@ -77,8 +77,9 @@ func (h *header) splitSacct(line string) ([]string, bool) {
 	return cells, true
 }
 
-// findShift returns how many cells to the right the columns in [from, to) have moved, because the free text before
-// them contains a |. ok is false unless exactly one shift is plausible.
+// findShift returns how many cells to the right the columns in [from, to) have moved, because the free text before them
+// contains a |. It returns 0 and true if none of those columns is read, or if there are no extra cells. Otherwise ok is
+// false unless exactly one shift is plausible.
 func (h *header) findShift(cells []string, from, to int) (shift int, ok bool) {
 	anyColumnRead := false
 	for _, i := range h.index {

@@ -123,8 +123,8 @@ func quotaWindow(e *state.Engine, a *fairshare.Account, pending *state.Pending) 
 }
 
 // UpdateExpectedStarts records when the first gang that waits for each quota should get its GPUs. It runs only when
-// time advances, because quota holds and reservations depend on each other. A gang without a reservation is expected
-// to start after the gangs that have one.
+// time advances, because quota holds and reservations depend on each other. A gang without a reservation is expected to
+// start after the gangs that have one in its tier or a higher one.
 func UpdateExpectedStarts(e *state.Engine) {
 	if !e.HasQuotas {
 		return

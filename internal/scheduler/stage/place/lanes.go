@@ -18,8 +18,8 @@ const (
 	// A lane's minimum tenure is minTenure times its model's load time. For that long, the lane keeps its model while
 	// gangs are queued for it. Under a backlog, this limits model switches to 5 to 10 % of the GPU time.
 	minTenure = 20
-	// If a model has had more lanes than its share for lastingSurplus times its load time, any gang may evict them.
-	// This preserves fair shares.
+	// If a model has had more lanes than its share for lastingSurplus times its load time, the excess lanes count as
+	// spare (see spareLanes). This preserves fair shares.
 	lastingSurplus = 10
 )
 

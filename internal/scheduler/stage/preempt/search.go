@@ -330,7 +330,7 @@ func (s *victimSearch) veto(chosen []preemption.Candidate, placed *placement.Res
 // lastResort reports whether other runs should be stopped before v. Three kinds of victims are a last resort:
 //   - another owner's run, if the gang's own runs fill its quota or guarantee
 //   - a borrower's run that is within its guarantee, because the borrower's lower tiers go first
-//   - a run that would move, because it may find no destination
+//   - a run that would move, if the claim also allows the grounds after ByMove, because it may find no destination
 func lastResort(c *protect.Claim, v *protect.Victim) bool {
 	switch gangOwner := c.Gang.Tenant.AccountAgainst(v.Tenant); {
 	case c.AtQuota:

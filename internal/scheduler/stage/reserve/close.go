@@ -45,8 +45,8 @@ func mustClose(e *state.Engine, pending *state.Pending, r *reservation.Reservati
 	return late
 }
 
-// mayStayOpen reports whether backfill on a reservation may continue. It may if the start is distant, and the gang
-// can preempt all runs that backfilled there.
+// mayStayOpen reports whether backfill on a reservation may continue. It may if the start is distant, reclaiming is
+// enabled, and all runs that backfilled there are preemptible. It may not for an organization's first blocked gang.
 func mayStayOpen(e *state.Engine, pending *state.Pending, r *reservation.Reservation) bool {
 	if state.StartOf(r, e.Now).Sub(e.Now) <= contract.MaxDrain || pending.IsOrgHead() || !e.Config.Reclaims() {
 		return false

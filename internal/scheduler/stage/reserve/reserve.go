@@ -77,9 +77,9 @@ const ExtraReservations = 32
 // is the case if the gang has reserved only GPUs that its own tenant holds, while a tenant with higher usage queues
 // in the tier. The same applies between organizations.
 //
-// Such gangs do not count against the tier's reservations. If they used them up, the other tenant would backfill on
-// all other GPUs and keep its excess. The result is false for a distant reservation, because more of those would only
-// hinder backfill.
+// Up to ExtraReservations such gangs do not count against the tier's reservations. If they used them up, the other
+// tenant would backfill on all other GPUs and keep its excess. The result is false for a distant reservation, because
+// more of those would only hinder backfill.
 func GainsNoShare(e *state.Engine, pending *state.Pending) bool {
 	if state.StartOf(pending.Reservation, e.Now).Sub(e.Now) > order.StickyAfter || e.Config.Policy.Arrival {
 		return false

@@ -13,9 +13,9 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// Destination returns free, unreserved GPUs to which a run can move, or nil. The run keeps its size, runs at the
-// given speed or faster, and spans no wider topology domain. The caller must have released the run's GPUs in a
-// cluster trial.
+// Destination returns free, unreserved GPUs to which a run can move, or nil. The run keeps its size, runs at the given
+// speed or faster, and spans no wider topology domain. The run's own GPUs count as free only if the caller has released
+// them in a cluster trial.
 func Destination(e *state.Engine, r *state.Run, speed float64) (best *placement.Result) {
 	pending := r.Requeued(e.Now)
 	at := slices.IndexFunc(pending.Sizes, func(size placement.Size) bool { return size.GPUs() == r.Size.GPUs() })
