@@ -36,14 +36,14 @@ type NodeStatus struct {
 // Values of NodeStatus.State. Only a ready node accepts gangs.
 const (
 	NodeReady       = "ready"
-	NodeDraining    = "draining"    // Nomad is draining the node
+	NodeDraining    = "draining"    // Nomad is draining the node, or its host is shutting down
 	NodeIneligible  = "ineligible"  // the node is marked ineligible in Nomad
-	NodeDown        = "down"        // Nomad reports the node as down
+	NodeDown        = "down"        // the node is down or not ready in Nomad, or was removed from it
 	NodeMaintenance = "maintenance" // the node is in a maintenance window
 	NodeSilent      = "silent"      // the node's plugins and keepers send no heartbeats
 	NodeLeaving     = "leaving"     // the node is a spot node with a termination notice
-	NodeUnhealthy   = "unhealthy"   // the node fails a health check; see NodeStatus.FailedCheck
-	NodeFull        = "full"        // Nomad has just failed to fit a lane on the node
+	NodeUnhealthy   = "unhealthy"   // the node fails a health check or has another problem; see NodeStatus.Why
+	NodeFull        = "full"        // Nomad has just failed to fit a lane on the node, or it runs unrecorded lanes
 	NodeUnknown     = "unknown"     // Nomad or the node's plugins have not reported the node yet
 )
 

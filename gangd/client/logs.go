@@ -38,7 +38,8 @@ type LogPage struct {
 	Cursor   string    `json:"cursor" jsonschema:"Pass it with the same rank and attempt to get the next page"`
 	More     bool      `json:"more" jsonschema:"Request the next page at once, even if this one is empty"`
 	Complete bool      `json:"complete" jsonschema:"No more lines will follow. To follow a gang, poll until this is true"`
-	// LinesMissing is set if lines were dropped. A reader that needs every line should then fail.
+	// LinesMissing is set if lines were dropped, other than those of a failed node whose work another attempt repeats.
+	// A reader that needs every line should then fail.
 	LinesMissing bool `json:"lines_missing,omitempty" jsonschema:"The page has a dropped notice, other than for a failed node whose work another attempt repeats"`
 	// Unfinished lines are not part of the sequence that Cursor continues.
 	Unfinished []LogLine `json:"unfinished,omitempty" jsonschema:"The current text of lines that ranks are still writing, such as progress bars. Each holds until a later page has a line of the same rank and kind, in either list"`

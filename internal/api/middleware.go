@@ -69,8 +69,8 @@ func maxBodyBytes(r *http.Request) int64 {
 	return config.MaxFileBytes
 }
 
-// handlePanic sends an error response for a handler that has panicked. It panics again with http.ErrAbortHandler,
-// which the proxy uses to abort a response.
+// handlePanic sends an error response for a handler that has panicked. If the response has already started, or the
+// panic is http.ErrAbortHandler, which the proxy uses to abort a response, it panics with http.ErrAbortHandler instead.
 func (s *Server) handlePanic(out *recordingWriter, r *http.Request, panicValue any) {
 	if panicValue == http.ErrAbortHandler {
 		panic(panicValue)

@@ -51,7 +51,8 @@ type Model struct {
 	// The remaining fields are omitted from JSON if unset, so that a configuration without them has the same digest
 	// as in release 0.5.
 
-	// FrameRates lists the supported frame rates, starting with FramesPerSecond. It is nil if the model supports only one.
+	// FrameRates lists the supported frame rates, starting with FramesPerSecond. It is nil if the configuration gives
+	// fps as a single number instead of a list.
 	FrameRates    []int       `json:",omitempty"`
 	FrameCounts   FrameCounts `json:",omitzero"`
 	RequiresImage bool        `json:",omitempty"`

@@ -99,7 +99,7 @@ func scaleRunTimes(runTimes map[int]time.Duration, factor float64) map[int]time.
 // point holds the logarithms of work and run time, so that a straight line between two points is a power law.
 type point struct{ logWork, logTime float64 }
 
-// interpolate evaluates, at work, the line through the two points that surround it, or else the two nearest points.
+// interpolate evaluates, at logWork, the line through the two points that surround it, or else the two nearest points.
 func interpolate(points []point, logWork float64) float64 {
 	slices.SortFunc(points, func(a, b point) int {
 		return cmp.Or(cmp.Compare(a.logWork, b.logWork), cmp.Compare(a.logTime, b.logTime))

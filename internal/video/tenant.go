@@ -62,16 +62,16 @@ func DecodeUsage(key string, value []byte) (*Usage, error) {
 
 // tenant holds the state machine's indexes, counters and webhook state for one tenant.
 //
-// Invariant: live, active, reservedCost and reservedMillis are sums over the tenant's unfinished videos. Code that
-// changes a term of those sums calls countLive before and after.
+// Invariant: liveCount, activeCount, reservedCost and reservedMillis are sums over the tenant's unfinished videos. Code
+// that changes a term of those sums calls countLive before and after.
 type tenant struct {
 	refusals refusals
 
 	name   string
 	limits Limits
 	bucket *rate.Limiter // nil if there is no rate limit
-	// videos holds the tenant's videos that are in Consul, keyed by Seq, and waiting holds the queued ones. live
-	// counts the unfinished videos. active counts the unfinished videos that are not queued.
+	// videos holds the tenant's videos that are in Consul, keyed by Seq, and queued holds the queued ones. liveCount
+	// counts the unfinished videos. activeCount counts the unfinished videos that are not queued.
 	videos, queued         btree.Map[uint64, *entry]
 	liveCount, activeCount int
 	// gangless holds the unfinished videos whose gang has not been submitted yet, and submitted holds the others.

@@ -43,7 +43,8 @@ type ClassifierConfig struct {
 	Concurrency int
 	// Batch is the maximum number of frames in one request. The default is 1, because OpenAI's service refuses more.
 	Batch int
-	// Instances, if not nil, supplies the addresses that replace the host:port of URL. Concurrency then applies per instance.
+	// Instances, if not nil, supplies the addresses that replace the host:port of URL. Concurrency is then multiplied
+	// by their number.
 	Instances interface {
 		Next(context.Context) (string, error)
 		Len() int

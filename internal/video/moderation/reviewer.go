@@ -40,7 +40,8 @@ type Config struct {
 
 // Reviewer moderates requests before rendering, and frames afterward. It is immutable, and safe for concurrent use.
 //
-// Invariant: a check that fails to run never produces a passing verdict.
+// Invariant: an error from a check never produces a passing verdict. A classifier that ignores images does not cause an
+// error, so the verdict can pass, but Verdict.Frames omits the frames that it ignored.
 type Reviewer struct {
 	config  Config
 	text    *Text

@@ -29,7 +29,7 @@ var workerLimits = [numTaskKinds]int{reviewTask: 64, submitTask: 32, cancelTask:
 
 // pool runs slow tasks outside the state machine's loop. Its queues have no limit, because the number of videos bounds them.
 //
-// Invariant: at most one task per video runs at a time, and at most workers[k] tasks of kind k.
+// Invariant: at most one task per video runs at a time, and at most workerLimits[k] tasks of kind k.
 type pool struct {
 	ctx   context.Context
 	tasks sync.WaitGroup

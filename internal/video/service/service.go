@@ -58,8 +58,8 @@ type Config struct {
 	Metrics *Metrics
 }
 
-// Service is the video service. Every agent has one, but it serves requests only while Lead runs, and otherwise
-// returns gang.ErrNotLeading. Its methods are safe for concurrent use.
+// Service is the video service. Every agent has one, but requests that need the state machine are served only while
+// Lead runs, and otherwise fail with gang.ErrNotLeading. Its methods are safe for concurrent use.
 //
 // Invariant: only the loop's goroutine touches the state machine, and it commits a step's writes before it performs
 // the step's actions or serves a query. Thus no response or side effect reflects a write that a failover could undo.

@@ -169,8 +169,9 @@ func (d *Dispatcher) Decode(ctx context.Context, job Job, rank priority.Rank, or
 	return Result{}, ctx.Err()
 }
 
-// nodeTimeout returns the timeout of an attempt on a node. With a deadline, it is short enough that another node can
-// still finish in time.
+// nodeTimeout returns the timeout of an attempt on a node, which is at most decodeTimeout. A deadline shortens it to
+// half of the remaining time, so that another node may still meet the deadline if this one hangs. A deadline never
+// shortens it to less than five times the expected duration.
 func nodeTimeout(expected time.Duration, rank priority.Rank) time.Duration {
 	if rank.Deadline == 0 {
 		return decodeTimeout

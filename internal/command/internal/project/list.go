@@ -47,7 +47,8 @@ type tree struct {
 type file struct {
 	fs.FileInfo
 	name string // relative to the root
-	// explicit is set if the user included the file by name. Such a file is uploaded even if it is a credential.
+	// explicit is set if the user included the file by name, or included a directory of credentials that holds it. Such
+	// a file is uploaded even if it is a credential.
 	explicit bool
 }
 
