@@ -32,7 +32,7 @@ func checkModelSizes(ctx context.Context, leader sizeChecker, models []video.Mod
 }
 
 // checkSizesOf returns a problem with one model's GPU counts, or nil. canRun is false if one of the model's tiers can
-// run none of them.
+// run none of them, unless the cause is a quota, which may be larger for some tenants.
 func checkSizesOf(ctx context.Context, leader sizeChecker, model *video.Model) (problem *client.Finding, canRun bool) {
 	for _, tier := range model.Tiers {
 		specs := model.GangsByCount("", tier.Name)

@@ -82,7 +82,7 @@ func (q *imageQuota) evictFor(ctx context.Context, pull catalog.Pull) error {
 }
 
 // makeSpace calls evict for the tenant's images, least recently used first, until the pending imports and one more
-// makeSpace the limit.
+// fit within the limit.
 func (q *imageQuota) makeSpace(pull catalog.Pull, pending int, evict func(storedImage) error) error {
 	if pull.Tenant == "" {
 		return nil

@@ -183,7 +183,7 @@ func reportError(err error) Report {
 		report.RetryAfter = e.RetryAfter
 		if e.Code == client.CodeNotLeading {
 			return Report{}
-		} else if e.Import != nil { // the submission blocks until the import ends, so no delay is needed
+		} else if e.Import != nil { // each submission itself waits briefly for the import, so no delay is needed
 			report.Topic = "importing"
 			report.RetryAfter = 0
 		}

@@ -20,7 +20,8 @@ import (
 // a different directory on each host, or to an empty one where a mount is missing.
 const IDKey = "store-id"
 
-// OpenedMarker is a folder whose presence shows that gangd has used a directory as a store. Every release creates it.
+// OpenedMarker is a folder whose presence shows that gangd has used a directory as a store. Every earlier release
+// created it in any directory that it opened.
 const OpenedMarker = partialDir
 
 const idFragment = IDKey + "="

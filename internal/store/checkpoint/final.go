@@ -175,7 +175,8 @@ func checkStored(ctx context.Context, store *blob.Store, p Point, files []File) 
 	return nil
 }
 
-// PruneToFinal deletes all checkpoints of a gang except the final checkpoint of the given attempt.
+// PruneToFinal deletes all checkpoints of a gang except the final checkpoint of the given attempt and any
+// uncommitted final parts.
 func PruneToFinal(ctx context.Context, store *blob.Store, id gang.ID, attempt int) error {
 	final := FinalPoint(id, attempt)
 	others := func(l listing, p Point) bool { return p != final && !l.isUncommittedFinal(p) }

@@ -14,7 +14,7 @@ import (
 )
 
 // A member that succeeds stores its part of the final checkpoint without knowing whether its peers succeed. If the
-// attempt fails, that part is never committed, but it is kept as part of the member's output.
+// attempt does not succeed, that part is never committed, but it is kept as part of the member's output.
 
 // UncommittedFinalParts returns the files in a gang's uncommitted final parts. A link to a file is returned as a copy
 // of the file.
