@@ -22,7 +22,7 @@ type Measurement struct {
 	RemapPending, RemapFailed          bool
 	// NVLinks is the number of links that were up at the last probe.
 	NVLinks int
-	// Throttle lists the same reasons as Library.Throttle.
+	// Throttle lists the same reasons as Library.ThrottleReasons.
 	Throttle []string
 }
 

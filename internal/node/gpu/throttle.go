@@ -17,9 +17,9 @@ var throttles = []struct {
 	{nvml.ClocksThrottleReasonSwThermalSlowdown, "software thermal slowdown"},
 }
 
-// ThrottleReasons returns the reasons why a GPU's clocks are currently throttled. They help to explain a slow rank, and are
-// not faults. The result is empty if the GPU runs normally or the driver does not report reasons. Throttle fails if
-// the GPU is unknown or lost, and has no timeout.
+// ThrottleReasons returns the reasons why a GPU's clocks are currently throttled. They help to explain a slow rank,
+// and are not faults. The result is empty if the GPU runs normally or the driver does not report reasons.
+// ThrottleReasons fails if the GPU is unknown or lost, and has no timeout.
 func (l *Library) ThrottleReasons(uuid string) ([]string, error) {
 	device, err := l.deviceOf(uuid)
 	if err != nil {

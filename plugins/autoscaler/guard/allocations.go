@@ -20,8 +20,8 @@ const (
 	// attributeDelay is longer than a driver's new attribute takes to reach Nomad's servers. Clients batch attribute
 	// updates for up to 10 s, and retry within 30 s.
 	attributeDelay = 45 * time.Second
-	// reconnectWait is how long a node is kept after its client has reconnected. It also gives the client time to
-	// stop its lost allocations.
+	// reconnectWait is how long a node with lost allocations is kept after its client has reconnected. It also gives
+	// the client time to stop those allocations.
 	reconnectWait = 3 * time.Minute
 	// drainWait limits how long one request waits for a drained node's uploads, because the node's pool cannot grow meanwhile.
 	drainWait         = 2 * time.Minute

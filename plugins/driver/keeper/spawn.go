@@ -32,7 +32,7 @@ type spawnRequest struct {
 	Argv []string
 	// Stdio is not closed by spawn. The caller closes it.
 	Stdio process.Stdio
-	// TerminalType is the value of the TERM variable. If it is empty, TERM is not set.
+	// TerminalType is the value of the TERM variable. If it is empty, the command's environment is unchanged.
 	TerminalType string
 }
 

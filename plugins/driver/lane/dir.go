@@ -50,8 +50,8 @@ func CheckStateDir(stateDir string) error {
 // RelaySocket returns the socket on which the driver plugin relays the leader's renewals to the keepers.
 func RelaySocket(stateDir string) string { return filepath.Join(stateDir, "relay.sock") }
 
-// CheckpointPaths returns the directory that holds the named paths of checkpoint directories. It is the only
-// directory in stateDir that is not a lane's.
+// CheckpointPaths returns the directory in stateDir that can hold the named paths of checkpoint directories. It is not
+// a lane's directory.
 func CheckpointPaths(stateDir string) string { return filepath.Join(stateDir, "checkpoints") }
 
 func (d Dir) path(name string) string { return filepath.Join(string(d), name) }

@@ -38,8 +38,8 @@ func HasPendingUploads(stateDir string) bool {
 // instead.
 func isWritable(stateDir string) bool { return unix.Access(Dir(stateDir), unix.W_OK) == nil }
 
-// HasFailingUploads reports whether an upload has failed within the last gang.UploadRetryPeriod. Call it after
-// HasPendingUploads, so as not to miss an upload that fails between the two calls.
+// HasFailingUploads reports whether an unfinished upload first failed within the last gang.UploadRetryPeriod. Call it
+// after HasPendingUploads, so as not to miss an upload that fails between the two calls.
 func HasFailingUploads(stateDir string) bool {
 	return isWritable(stateDir) && slices.ContainsFunc(FailedDirs(stateDir), func(dir string) bool {
 		info, err := os.Stat(dir)

@@ -29,8 +29,8 @@ import (
 const Name = "gang"
 
 // Driver implements nomadplugin.DriverPlugin. It holds the node's configuration and the tasks that Nomad has started
-// or recovered. Everything that must survive a restart is in the lanes' directories, or in the state that Nomad
-// stores for each task.
+// or recovered. Everything that must survive a restart is on the node's disk, or in the state that Nomad stores for
+// each task.
 type Driver struct {
 	address     addressFinder
 	version     string

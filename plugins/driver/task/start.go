@@ -195,8 +195,8 @@ func logTail(dir lane.Dir) string {
 	return strings.ToValidUTF8(string(tail), "") // Nomad accepts only valid UTF-8
 }
 
-// RecoverTask implements nomadplugin.DriverPlugin. It fails only if the handle cannot be decoded. A lane whose keeper
-// is lost has ended, and Nomad must not start it again.
+// RecoverTask implements nomadplugin.DriverPlugin. It fails only if the handle cannot be decoded, or names no lane. A
+// lane whose keeper is lost has ended, and Nomad must not start it again.
 func (d *Driver) RecoverTask(_ context.Context, handle plugin.TaskHandle) error {
 	var s driverState
 	if err := json.Unmarshal(handle.State, &s); err != nil {

@@ -27,7 +27,7 @@ type claim struct {
 // holder is the record in a claim's file.
 type holder struct {
 	Gang string `json:"gang"`
-	// Home is the original location of the directory at the path. It is zero if the path is only a link.
+	// Home is the original location of the directory at the path. It is zero if that directory holds only a link.
 	Home home `json:"home,omitzero"`
 }
 

@@ -13,9 +13,9 @@ import (
 
 // accessor returns the user as whom the keeper must access a checkpoint_dir, or nil if the keeper can use its own user.
 //
-// It returns the task's user if the file system squashes root and the directory belongs to that user. A
-// world-writable directory does not qualify, because one user could create another user's gang directory there, or
-// remove its locks.
+// It returns the task's user if the file system squashes root and the directory belongs to that user. Write access
+// alone is not enough: in a directory that all users can write, one user could create another user's gang directory,
+// or remove its locks.
 func accessor(dir string, user *process.Credential) *process.Credential {
 	owned := false
 	if dir != "" && user != nil {

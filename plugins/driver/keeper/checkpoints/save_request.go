@@ -123,7 +123,7 @@ func (r *saveRequest) send(before func(workers [][]process.Ref)) (err error) {
 	return nil
 }
 
-// watchForHandlers checks whether the program has installed its handlers since prepare.
+// watchForHandlers checks whether the program has installed its handlers since chooseSignal.
 func (r *saveRequest) watchForHandlers() {
 	if r.state.Unhandled == "" || r.order.Signal == 0 || time.Since(r.checkedAt) < handlerInterval {
 		return

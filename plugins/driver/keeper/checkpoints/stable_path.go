@@ -70,7 +70,8 @@ func (d *Dirs) releasePaths() error {
 	return errors.Join(errs...)
 }
 
-// linkNamedPath makes the named path a symbolic link. Other lanes see only a link into an allocation that they cannot enter.
+// linkNamedPath makes the named path a directory that holds a symbolic link, and returns the link's path. Other lanes
+// see only a link into an allocation that they cannot enter.
 func (d *Dirs) linkNamedPath(ctx context.Context, rank int, post func(machine.Event)) (string, error) {
 	path, err := d.claimNamedPath(ctx, rank, home{}, post)
 	if err != nil {

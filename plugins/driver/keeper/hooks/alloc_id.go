@@ -11,8 +11,8 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 )
 
-// AllocID gives each gang in a reused lane unique NOMAD_ALLOC_ID and NOMAD_JOB_ID variables, because jobs name their
-// files after them.
+// AllocID gives each gang after a lane's reset unique NOMAD_ALLOC_ID and NOMAD_JOB_ID variables, because jobs name
+// their files after them.
 type AllocID struct{ launch.LaneOnly }
 
 func (AllocID) PrepareLane(_ context.Context, a machine.Prepare, d *launch.LaneDraft) error {

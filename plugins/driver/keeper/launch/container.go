@@ -114,9 +114,9 @@ func (d *LaneDraft) MountsAt(path string) bool {
 }
 
 // mountOrder returns the binds of a container in the order in which they must be mounted. gangd's directories come
-// before the volumes, so that no mount point is created in a volume. If a read-only volume would cover one of gangd's
-// directories, that directory is mounted again, so that it stays writable. Parent directories come before their
-// children.
+// before the volumes, so that no mount point is created in a volume. If a read-only volume whose source and target are
+// the same path would cover one of gangd's directories, that directory is mounted again, so that it stays writable.
+// Parent directories come before their children.
 func mountOrder(gangdDirs, volumes []container.Bind) []container.Bind {
 	covered := slices.DeleteFunc(slices.Clone(gangdDirs), func(dir container.Bind) bool {
 		return !slices.ContainsFunc(volumes, func(v container.Bind) bool {

@@ -22,7 +22,7 @@
 //	savesignal.Tracker  the checkpoint signals of protocol "none"
 //	abort               which ranks have stopped after a yield, and the deadline
 //	lostPeers           the ranks that have lost a peer
-//	worker              the exits that are withheld until member 0 has ended
+//	worker              the exits that are withheld during the wait for member 0
 //	pause               the events and the file lock of frozen ranks
 //
 // Transitions that span several owners are implemented by stateless types, in layers. From the top:

@@ -25,7 +25,7 @@ type status struct {
 	openedFor     *linkpb.Run // nil until the lane is admitted; its rank numbers count processes
 	run           *run
 	latestAttempt runner.Attempt // the latest attempt that was started
-	submission    string         // the submission of the attempt in last
+	submission    string         // the submission of latestAttempt
 	writesVolume  bool
 }
 

@@ -2,7 +2,7 @@ package machine
 
 import "time"
 
-// worker holds the exits that a member other than member 0 withholds until member 0 has ended.
+// worker holds the exits that a member other than member 0 withholds while it waits for member 0.
 //
 // If the gang ends with member 0, a rank's failure is withheld. A coordinating process on member 0 often disconnects
 // its workers before it exits, which makes them fail. Only waiting distinguishes such a failure from a crash in

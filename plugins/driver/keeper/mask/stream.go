@@ -45,7 +45,8 @@ func (s *Stream) Flush(out []byte) []byte {
 	return s.release(out, len(s.text))
 }
 
-// mask replaces length bytes at start with a Marker, unless they overlap the previous masked bytes.
+// mask removes length bytes at start. It appends a Marker in their place, unless they overlap the previous masked
+// bytes.
 func (s *Stream) mask(out []byte, start, length int) []byte {
 	if length == 0 || start+length <= s.doneBytes {
 		return out
