@@ -18,7 +18,8 @@ func handover(t *testing.T) []byte {
     b.apply(time.Hour, newSubmit("urgent", 2, "high", "t", 2, nil))
     b.apply(time.Second, scheduler.Release{Seat: scheduler.Seat{ID: "victim", Attempt: 1}})
     b.startRecording(rules, b.e.Snapshot())
-    b.apply(time.Minute, newSubmit("next", 3, "low", "t", 2, nil), scheduler.Release{Seat: scheduler.Seat{ID: "urgent", Attempt: 1}})
+    release := scheduler.Release{Seat: scheduler.Seat{ID: "urgent", Attempt: 1}}
+    b.apply(time.Minute, newSubmit("next", 3, "low", "t", 2, nil), release)
     return b.out.Bytes()
 }
 
