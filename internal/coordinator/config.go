@@ -46,7 +46,7 @@ type Config struct {
 	// Retention is how long unused learned timings and the quarantines of replaced GPUs are kept. If it is 0, they
 	// and the usage history are kept forever.
 	Retention time.Duration
-	// Applied is called with each event that the engine has applied, so that the event can be recorded. It may be nil.
+	// Applied is called with the events and decisions of each round of the engine, so that they can be recorded. It may be nil.
 	Applied feed.Recorder
 	// AuditTimers makes every tick verify the timers against a full scan of the lanes and gangs. Only tests set it.
 	AuditTimers bool

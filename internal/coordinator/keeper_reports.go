@@ -98,7 +98,8 @@ func (c *Core) observeKeeper(in msg.KeeperReport) {
 	}
 }
 
-// resultReported records a member's result. If the attempt is no longer active, the result is kept as partial output.
+// resultReported records a member's result. If the attempt is no longer active, the result is kept as partial output,
+// unless it reports the success of an ordinary program.
 func (c *Core) resultReported(l *lanes.Lane, in msg.KeeperResult) {
 	if g := c.gangs.OfRun(in.Run); g != nil && in.Exited && l.Run() == in.Run {
 		c.gangs.MemberExited(g, l.Member(), in)

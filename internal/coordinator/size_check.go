@@ -8,8 +8,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// RefusedSizes returns a refusal for each gang whose size exceeds what its template, its tier, its tenant's quota or
-// the idle cluster allows. It changes nothing.
+// RefusedSizes returns a refusal for each gang whose size its template, its tier, its tenant's quota or the idle
+// cluster does not allow. It changes nothing.
 func (v View) RefusedSizes(specs []gang.Spec, template msg.Template) ([]gang.SizeRefusal, error) {
 	ad := v.core.admission
 	var refusals []gang.SizeRefusal

@@ -84,7 +84,7 @@ func (r *Record) ExpireAvoidance(now time.Time) (changed, refusalEnded bool) {
 }
 
 // NodePreferences returns the nodes that the gang refuses to run on, and the nodes that it prefers to avoid. Both
-// lists start with the node on which the gang failed most. See scheduler.Gang for their effect.
+// lists are sorted by Blames and then by Failures, highest first. See scheduler.Gang for their effect.
 func (r *Record) NodePreferences() (refused, disfavored []string) {
 	all := r.avoidances()
 	slices.Reverse(all)

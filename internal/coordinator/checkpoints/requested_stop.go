@@ -17,7 +17,8 @@ import (
 const (
 	// CauseRequested ends an attempt that is paused, or cancelled with a last save.
 	CauseRequested scheduler.Cause = "requested"
-	// lastSaveRetryInterval is the minimum time between two orders for a last save.
+	// lastSaveRetryInterval is the minimum time from the order of a last save that fails to the next order. It does
+	// not apply to a forced request.
 	lastSaveRetryInterval = time.Minute
 )
 

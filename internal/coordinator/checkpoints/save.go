@@ -62,7 +62,7 @@ func (m *Manager) saveIfDue(g *tracked) {
 	}
 }
 
-// save orders a checkpoint at the step that stepAhead returns, and reports whether there is such a step. With hold,
+// save orders a checkpoint at the step that stepAhead returns, and reports whether there is such a step. With isLast,
 // it is the attempt's last checkpoint.
 func (m *Manager) save(g *tracked, isLast bool) bool {
 	if isLast && g.adoptSave() {

@@ -115,9 +115,9 @@ func (j *Judge) refuse(g *gangs.Gang, uuids []string, why string) bool {
 	return false
 }
 
-// ProgramBlamed records that a gang's program has proved to be faulty, and ends the quarantines that are based only
-// on that gang's results. It releases the GPUs without a required check. If that check were broken, each faulty
-// program would otherwise take more GPUs out of service.
+// ProgramBlamed records that a gang's program has proved to be faulty. It ends the quarantines that are attributed to
+// that gang's results, unless a health check has confirmed them. It releases the GPUs without a required check. If
+// that check were broken, each faulty program would otherwise take more GPUs out of service.
 func (j *Judge) ProgramBlamed(id gang.ID) {
 	for uuid, q := range j.quarantines.All() {
 		if q.Gang == id && basedOnResults(q) {

@@ -212,8 +212,9 @@ func (p *Pool) evictVersions(lanes []*Lane) (ordered bool) {
 	return ordered
 }
 
-// FreeCache frees space in the full cache of the host with these GPUs. The first call evicts the versions that its
-// lanes have parked. If the download fails again, a later call closes the idle lanes.
+// FreeCache frees space in the full cache of the host with these GPUs. If its lanes have parked versions, it only
+// evicts those. It closes the idle lanes if there is nothing to evict, or if the download fails again after the
+// eviction.
 func (p *Pool) FreeCache(uuids []string, closeIdle func(l *Lane, why string)) {
 	lanes := p.Holding(uuids)
 	if p.evictVersions(lanes) {

@@ -143,7 +143,7 @@ func (p *Pool) holdGPUs(l *Lane) {
 	}
 }
 
-// freeGPUs undoes hold, and charges the lane.
+// freeGPUs undoes holdGPUs, and charges the lane.
 func (p *Pool) freeGPUs(l *Lane) {
 	l.holdings = gpusFreed
 	p.charge(l)

@@ -125,7 +125,7 @@ func (w *writer) startCall(key callKey, c *call, slots chan struct{}, f func(con
 	w.calls.Go(func() {
 		defer w.finishCall(key, c)
 		if previous != nil {
-			<-previous.done // this cannot block forever, because every call has a timeout
+			<-previous.done // this cannot block forever, because a call ends if it times out or stalls
 		}
 		if !w.acquire(c, slots) {
 			return

@@ -174,7 +174,7 @@ func (l *Loop) WeightsStatus(ctx context.Context, digest string) (weights.Status
 	return readCore(ctx, l, func(v coordinator.View) weights.Status { return v.Weights(digest) })
 }
 
-// Tokens lists the valid tokens.
+// Tokens lists the stored tokens, without their hashes.
 func (l *Loop) Tokens(ctx context.Context) ([]auth.Token, error) {
 	return readCore(ctx, l, coordinator.View.Tokens)
 }

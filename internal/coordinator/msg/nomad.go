@@ -26,8 +26,8 @@ type PurgeLane struct {
 	Job  string
 }
 
-// HoldNode runs a job on a node until the node's uploads end. It has no response. Instead, Nomad's next report of the
-// node has OtherJobs set.
+// HoldNode runs a job on a node until the node's uploads end. It has no response. Instead, Nomad reports the node
+// with OtherJobs once the job is placed.
 type HoldNode struct{ Node string }
 
 // LaneOpened is the response to OpenLane.

@@ -168,7 +168,7 @@ func (r *Registry) Name(id string) string {
 	return id
 }
 
-// Remove marks a node as removed from Nomad, and reports whether it was present before. The node stays in the
+// Remove marks a node as removed from Nomad. It reports false if the node was already marked. The node stays in the
 // registry until Delete.
 func (r *Registry) Remove(id string) bool {
 	n := r.nodes[id]

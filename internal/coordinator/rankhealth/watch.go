@@ -108,7 +108,7 @@ type rank struct {
 	totalDelay time.Duration
 }
 
-// New returns a Watch for an attempt that starts now, with at most world ranks.
+// New returns a Watch for an attempt that starts now, with at most maxRanks ranks.
 func New(maxRanks int, now time.Time) *Watch {
 	return &Watch{maxRanks: maxRanks, ranks: make(map[int]*rank), lastProgressAt: now, checkedAt: now}
 }

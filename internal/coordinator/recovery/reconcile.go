@@ -275,7 +275,8 @@ func (h *Inheritance) gpuOwners() map[gpu]*gang.Record {
 	return owners
 }
 
-// placedBefore reports whether g was placed before o. It compares terms first, because the clocks of two leaders may differ.
+// placedBefore reports whether g was placed before other. It compares terms first, because the clocks of two leaders
+// may differ.
 func placedBefore(g, other *gang.Record) bool {
 	return g.Fence.Before(other.Fence) || g.Fence == other.Fence && g.Times.Decided < other.Times.Decided
 }

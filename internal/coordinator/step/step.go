@@ -1,6 +1,6 @@
 // Package step lets the coordinator's components share one step of the leader's state machine. A step is the handling
-// of one input, and is unrelated to a runner's steps. A Step holds the current time, and collects the writes and
-// actions that the input causes.
+// of one batch of inputs, and is unrelated to a runner's steps. A Step holds the current time, and collects the
+// writes and actions that the inputs cause.
 package step
 
 import (
@@ -77,11 +77,11 @@ func (s *Step) EffectCount() int { return len(s.out.Actions) + s.writes.Len() }
 // usualRecords is an upper bound on the records that most inputs and decisions modify.
 const usualRecords = 25
 
-// Reserve ensures that the writes of the next input or decision share one transaction.
+// Reserve keeps the writes of the next input or decision in one transaction, if it modifies at most usualRecords records.
 func (s *Step) Reserve() { s.ReserveRecords(usualRecords) }
 
-// ReserveRecords ensures that the given number of further records share one transaction, by calling Cut if the
-// current batch is too full. A record is up to two changes.
+// ReserveRecords keeps the given number of further records in one batch, by calling Cut if the current batch is too
+// full. A record is up to two changes.
 func (s *Step) ReserveRecords(records int) {
 	if s.writes.Len()+records > gang.MaxBatch/2 {
 		s.Cut()

@@ -42,8 +42,8 @@ func Unusable(n *cluster.Node, gpus []int) string {
 	return ""
 }
 
-// CloseReason returns why an idle lane should close now, or "". unusable is the result of Unusable. kept reports
-// whether min_warm keeps the lane open, and is called only once lane_idle has expired.
+// CloseReason returns why an idle lane should close now, or "". unusable is why the lane must not be reused, or "".
+// kept reports whether min_warm keeps the lane open, and is called only once lane_idle has expired.
 func CloseReason(unusable string, expired bool, laneIdle time.Duration, kept func() bool) string {
 	if unusable == "" && expired && !kept() {
 		return fmt.Sprintf("idle for %s (lane_idle)", laneIdle)
