@@ -99,7 +99,8 @@ func (c *Core) observeKeeper(in msg.KeeperReport) {
 }
 
 // handleResultReported records a member's result. If the attempt is no longer active, the result is kept as partial
-// output.
+// output,
+// unless it reports the success of an ordinary program.
 func (c *Core) handleResultReported(l *lanes.Lane, in msg.KeeperResult) {
 	if g := c.gangs.OfRun(in.Run); g != nil && in.Exited && l.Run() == in.Run {
 		c.gangs.RecordProgramSuccess(g, l.Member(), in)
