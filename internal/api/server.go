@@ -86,7 +86,7 @@ type Scheduler interface {
 	Update(ctx context.Context, id gang.ID, update gang.Update) error
 	// Owners returns the tenant of each gang. It omits unknown gangs.
 	Owners(ctx context.Context, of map[gang.ID]bool) (map[gang.ID]string, error)
-	// Tokens lists the valid tokens. CreateToken durably creates a token, and returns its secret, which is not
+	// Tokens lists the stored tokens. CreateToken durably creates a token, and returns its secret, which is not
 	// stored. The error of RevokeToken wraps auth.ErrNoToken if no token has the ID.
 	Tokens(ctx context.Context) ([]auth.Token, error)
 	CreateToken(ctx context.Context, token auth.Token) (created auth.Token, secret string, err error)
