@@ -3,18 +3,13 @@ package video
 import (
 	"slices"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-// The webhook event types of gangs that do not belong to a video. An array has one event, and its elements have none.
-const (
-	EventGangEnded  = "gang.ended"
-	EventArrayEnded = "array.ended"
-)
-
 // GangEvents lists the event types of gangs and arrays.
-var GangEvents = []string{EventGangEnded, EventArrayEnded}
+var GangEvents = []string{client.EventGangEnded, client.EventArrayEnded}
 
 // Announce queues the webhook events of gangs and arrays that have ended. It is idempotent.
 type Announce struct {
@@ -57,7 +52,7 @@ func (m *StateMachine) updateSubscribers() {
 // announce queues a delivery of each ending for every subscribed endpoint of its tenant, unless that delivery exists.
 func (m *StateMachine) announce(in Announce) {
 	for _, ending := range in.Endings {
-		p := endingPayloadOf(ending)
+		p := endingEvent(ending)
 		body := string(gang.Encode(p))
 		for _, e := range m.peekTenant(ending.Tenant).endpoints {
 			repeated := m.deliveries[deliveryID(p.ID, e.rec.ID)] != nil
@@ -70,47 +65,18 @@ func (m *StateMachine) announce(in Announce) {
 	m.emit(Response{ReplyID: in.ReplyID})
 }
 
-// endingPayload is the body of a gang's or an array's event. Its outer fields are the same as in a video's event.
-// client.GangEvent documents the fields.
-type endingPayload struct {
-	ID      string     `json:"id"`
-	Object  string     `json:"object"`
-	Created int64      `json:"created_at"`
-	Type    string     `json:"type"`
-	Data    endingData `json:"data"`
-}
-
-type endingData struct {
-	ID       gang.ID           `json:"id"`
-	Name     string            `json:"name"`
-	Tenant   string            `json:"tenant"`
-	State    gang.State        `json:"state"`
-	Why      string            `json:"why,omitempty"`
-	Labels   map[string]string `json:"labels,omitempty"`
-	ExitCode int               `json:"exit_code,omitempty"`
-	Accepted int64             `json:"accepted_at"`
-	Ended    int64             `json:"ended_at"`
-	Elements *elementCounts    `json:"elements,omitempty"`
-}
-
-type elementCounts struct {
-	Total     int `json:"total"`
-	Succeeded int `json:"succeeded"`
-	Failed    int `json:"failed"`
-	Cancelled int `json:"cancelled"`
-}
-
-// endingPayloadOf returns the event for an ending. It depends on nothing else, so every leader sends the same event.
-func endingPayloadOf(e ganginfo.Ending) endingPayload {
-	p := endingPayload{ID: "evt_" + string(e.ID), Object: "event", Created: e.Ended / 1000, Type: EventGangEnded}
-	p.Data = endingData{
-		ID: e.ID, Name: e.Name, Tenant: e.Tenant, State: e.State, Why: truncateMessage(e.Why), Labels: e.Labels, ExitCode: e.ExitCode,
-		Accepted: e.Accepted / 1000, Ended: e.Ended / 1000,
+// endingEvent returns the event for an ending. It depends on nothing else, so every leader sends the same event.
+func endingEvent(e ganginfo.Ending) client.GangEvent {
+	p := client.GangEvent{ID: "evt_" + string(e.ID), Object: "event", CreatedAt: e.Ended / 1000, Type: client.EventGangEnded}
+	p.Data = client.GangEnding{
+		ID: string(e.ID), Name: e.Name, Tenant: e.Tenant, State: client.State(e.State),
+		Why: truncateMessage(e.Why), Labels: e.Labels, ExitCode: e.ExitCode,
+		AcceptedAt: e.Accepted / 1000, EndedAt: e.Ended / 1000,
 	}
 	if e.Elements != nil {
-		counts := elementCounts{Succeeded: e.Elements[gang.Succeeded], Failed: e.Elements[gang.Failed], Cancelled: e.Elements[gang.Cancelled]}
+		counts := client.EndedElements{Succeeded: e.Elements[gang.Succeeded], Failed: e.Elements[gang.Failed], Cancelled: e.Elements[gang.Cancelled]}
 		counts.Total = counts.Succeeded + counts.Failed + counts.Cancelled
-		p.Type = EventArrayEnded
+		p.Type = client.EventArrayEnded
 		p.Data.Elements = &counts
 	}
 	return p

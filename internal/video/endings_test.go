@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
@@ -34,8 +35,8 @@ func TestEndings_GoOnlyToTheTenantsSubscribedEndpoints(t *testing.T) {
 	if len(w.subscribers) > 0 {
 		t.Errorf("subscribers with only video webhooks = %q, want none", w.subscribers)
 	}
-	w.subscribe("gangs", "a", EventGangEnded)
-	w.subscribe("arrays", "a", EventArrayEnded)
+	w.subscribe("gangs", "a", client.EventGangEnded)
+	w.subscribe("arrays", "a", client.EventArrayEnded)
 	w.subscribe("other", "b", GangEvents...)
 	endings := []ganginfo.Ending{
 		{ID: "train-k3v9qd2m", Name: "train", Tenant: "a", State: gang.Failed, ExitCode: 7, Labels: map[string]string{"run": "7"}, Accepted: 1000, Ended: 5000},
@@ -70,7 +71,7 @@ func TestEndings_LargestEventFitsSizeLimits(t *testing.T) {
 	const maxBodyBytes = 20_000 // the limit of package webhook
 	w := newWorld(t)
 	for i := range maxEndpoints {
-		w.subscribe(fmt.Sprint("wh_", i), "a", EventGangEnded)
+		w.subscribe(fmt.Sprint("wh_", i), "a", client.EventGangEnded)
 	}
 	ending := ganginfo.Ending{ID: "train-k3v9qd2m", Tenant: "a", Why: strings.Repeat("<", 5000), Labels: make(map[string]string)}
 	for i := range gang.MaxLabels {
@@ -87,7 +88,7 @@ func TestEndings_LargestEventFitsSizeLimits(t *testing.T) {
 
 func TestEndings_DisablesUnresponsiveEndpoint(t *testing.T) {
 	w := newWorld(t)
-	w.subscribe("dead", "a", EventGangEnded)
+	w.subscribe("dead", "a", client.EventGangEnded)
 	endings := make([]ganginfo.Ending, maxPending+10)
 	for i := range endings {
 		endings[i] = ganginfo.Ending{ID: gang.ID(fmt.Sprintf("train-%08d", i)), Tenant: "a"}
