@@ -6,9 +6,10 @@
 //  1. Add a field with omitempty to gang.Spec, and check it in Spec.Validate. If a template must allow it, use
 //     gang.Overrides and its Names. A value that acceptance computes belongs in gang.Derived, which a rerun discards.
 //  2. Add a row to table.go, and a value to samples in readers_test.go.
-//  3. Add it to client.GangRequest, and to client.Spec under the JSON name that it has in gang.Spec. Set it in
-//     fullRequest in internal/api/view_test.go.
-//  4. Run go test ./internal/config ./internal/jobspec ./internal/api -update.
+//  3. Add it to GangRequest and Spec in gangd/client/spec.go. In internal/api, copy it in specview.go, and set it
+//     in fullRequest in view_test.go.
+//  4. For an option of gangd run, add a row to textOptions in the CLI's package runfile.
+//  5. Run go test ./internal/config ./internal/jobspec ./internal/api ./internal/command -update.
 //
 // To pass it to the ranks:
 //
