@@ -28,6 +28,7 @@ type GangRequest struct {
 	Checkpoint   *CheckpointRequest  `json:"checkpoint,omitempty" jsonschema:"Declares that the gang can checkpoint and resume"`
 	Params       map[string]any      `json:"params,omitempty" jsonschema:"Passed to the runner; up to 64 KiB as JSON"`
 	Labels       map[string]string   `json:"labels,omitempty" jsonschema:"Up to 16 labels for filtering; keys have up to 63 letters, digits and ._-/, and values up to 128 bytes"`
+	Source       *Source             `json:"source,omitempty" jsonschema:"Git revision of the project"`
 
 	MembersPerNode    int  `json:"members_per_node,omitempty" jsonschema:"Members that share a node, each with gpus_per_node GPUs"`
 	EndWithMemberZero bool `json:"end_with_member_0,omitempty" jsonschema:"The gang succeeds when member 0 does, and its other members are stopped"`
@@ -44,6 +45,7 @@ type GangRequest struct {
 	// The template must list each of the following attributes in allow_overrides.
 	Command   string            `json:"command,omitempty" jsonschema:"Replaces the template's command and arguments, if the template allows it"`
 	Args      []string          `json:"args,omitzero" jsonschema:"Replaces the template's arguments, if the template allows it; no shell interprets them"`
+	Setup     string            `json:"setup,omitempty" jsonschema:"Shell command that runs once on each member before its ranks start, if the template allows command"`
 	Env       map[string]string `json:"env,omitempty" jsonschema:"Merged into the template's environment, if the template allows it"`
 	SecretEnv map[string]string `json:"secret_env,omitempty" jsonschema:"Like env, but the values are never returned or archived, and are erased when the gang ends"`
 	Files     map[string]string `json:"files,omitempty" jsonschema:"Upload IDs by relative path, if the template allows it; up to 128"`
@@ -67,6 +69,13 @@ type GangRequest struct {
 	StepTimeout   Duration `json:"step_timeout,omitempty" jsonschema:"Longest time between later steps. Default: 10m, or more if steps are slow"`
 	FinishTimeout Duration `json:"finish_timeout,omitempty" jsonschema:"Longest time without progress after the last step. Default: 15m"`
 	IdleTimeout   Duration `json:"idle_timeout,omitempty" jsonschema:"The gang fails when all its GPUs have been idle this long; at least 30s. Default: the limit of its tier or tenant, if any"`
+}
+
+// Source is the git revision of a gang's project.
+type Source struct {
+	Commit   string `json:"commit" jsonschema:"Full ID of the commit"`
+	Branch   string `json:"branch,omitempty" jsonschema:"Branch; omitted for a detached HEAD"`
+	Modified bool   `json:"modified,omitempty" jsonschema:"The uploaded files differ from those of the commit"`
 }
 
 // Topology constrains where a gang's members are placed.
@@ -133,6 +142,7 @@ type Spec struct {
 	After           []Dependency        `json:"after,omitempty" jsonschema:"Dependencies"`
 	Video           string              `json:"video,omitempty" jsonschema:"ID of the video that this gang generates"`
 	Overrides       *Overrides          `json:"overrides,omitempty" jsonschema:"Parts of the program that the gang supplies instead of its template"`
+	Source          *Source             `json:"source,omitempty" jsonschema:"Git revision of the project, according to the client"`
 
 	MembersPerNode    int  `json:"members_per_node,omitempty" jsonschema:"Members that share a node, each with gpus_per_node GPUs"`
 	EndWithMemberZero bool `json:"end_with_member_0,omitempty" jsonschema:"The gang succeeds when member 0 does, and its other members are stopped"`
@@ -143,6 +153,7 @@ type Spec struct {
 type Overrides struct {
 	Command     string              `json:"command,omitempty" jsonschema:"Replaces the template's command"`
 	Args        []string            `json:"args,omitzero" jsonschema:"Replaces the template's arguments"`
+	Setup       string              `json:"setup,omitempty" jsonschema:"Shell command that runs once on each member before its ranks start"`
 	Env         map[string]string   `json:"env,omitempty" jsonschema:"Merged into the template's environment"`
 	SecretNames []string            `json:"secret_names,omitempty" jsonschema:"Names of the variables in secret_env; their values are never returned"`
 	Files       map[string]Artifact `json:"files,omitempty" jsonschema:"Uploaded files by relative path"`

@@ -43,6 +43,7 @@ func specView(s gang.Spec) client.Spec {
 		After:           convertAll(s.After, dependencyView),
 		Video:           s.Video,
 		Overrides:       convertOptional(s.Overrides, overridesView),
+		Source:          (*client.Source)(s.Source),
 
 		MembersPerNode:    s.MembersPerNode,
 		EndWithMemberZero: s.EndWithMemberZero,
@@ -55,6 +56,7 @@ func overridesView(o gang.Overrides) client.Overrides {
 		Command: o.Command, Args: o.Args, Env: o.Env, SecretNames: o.SecretEnv.Names(), Files: filesView(o.Files), WorkDir: o.WorkDir,
 		Image: o.Image, Resources: client.MemberResources(o.Resources), MemoryMaxMiB: o.MemoryMaxMiB, Processes: o.Processes, Ports: o.Ports,
 		Project:       convertAll(o.Project, artifactView),
+		Setup:         o.Setup,
 		Literal:       o.Literal,
 		SpawnsWorkers: o.SpawnsWorkers,
 		Constraints:   convertAll(o.Constraints, func(c gang.Constraint) client.Constraint { return client.Constraint(c) }),

@@ -183,6 +183,8 @@ func fullRequest() client.GangRequest {
 		Command: "python", Args: []string{"a.py"}, Env: map[string]string{"A": "b"}, SecretEnv: map[string]string{"B": "c"},
 		Files: map[string]string{"a.py": fmt.Sprintf("sha256:%064d", 0)}, Project: []string{fmt.Sprintf("sha256:%064d", 0)},
 
+		Setup: "pip install .", Source: &client.Source{Commit: fmt.Sprintf("%040d", 0), Branch: "main", Modified: true},
+
 		WorkDir: "/app", Image: "registry.example/train:1", ImageAuth: &client.RegistryAuth{Username: "ci", Password: "secret"},
 		CPU: 500, Memory: "1GiB", MemoryMax: "2GiB", Processes: "node", Ports: map[string]int{"tensorboard": 6006},
 		Constraints: []client.Constraint{{Attribute: "${meta.rack}", Operator: "=", Value: "r1"}},

@@ -26,6 +26,9 @@ const (
 	OverrideFiles   = "files"
 )
 
+// FieldSetup is the attribute for the command that prepares each member. The template must allow the override "command".
+const FieldSetup = "setup"
+
 // ErrUploadQuota is wrapped when a tenant has used up the day's upload quota.
 var ErrUploadQuota = errors.New("daily upload quota exceeded")
 
@@ -75,6 +78,9 @@ type Overrides struct {
 
 	// Jobspec is set if the gang was translated from a Nomad job.
 	Jobspec *Jobspec `json:"jobspec,omitempty"`
+
+	// Setup is a shell command that runs once on each member, before its ranks start.
+	Setup string `json:"setup,omitempty"`
 }
 
 // overrideUse pairs an attribute of a gang with an override that the template must allow if the attribute is set.
@@ -90,6 +96,7 @@ func (o *Overrides) uses() []overrideUse {
 		{OverrideCommand, OverrideCommand, o.Command != ""},
 		{FieldProject, OverrideCommand, len(o.Project) > 0},
 		{FieldWorkDir, OverrideCommand, o.WorkDir != ""},
+		{FieldSetup, OverrideCommand, o.Setup != ""},
 		{OverrideArgs, OverrideArgs, o.Args != nil},
 		{"expand_variables", OverrideArgs, o.Literal},
 		{OverrideEnv, OverrideEnv, len(o.Env) > 0},
@@ -141,6 +148,7 @@ func (o *Overrides) Validate() error {
 		f.addInvalid(OverrideCommand, "must be a program name or path of at most %d bytes, without '=', '$' or a leading '-'; arguments go in args", maxPathBytes)
 	}
 	f.checkProcessStrings(OverrideArgs, o.Args)
+	f.checkProcessStrings(FieldSetup, []string{o.Setup})
 	f.checkProcessStrings(OverrideEnv, o.Environ())
 	f.checkVariableNames(OverrideEnv, slices.DeleteFunc(slices.Sorted(maps.Keys(o.Env)), IsTorchrunVariable))
 	o.validateSecrets(&f)

@@ -159,6 +159,8 @@ type Spec struct {
 	DeadlineMillis int64 `json:"deadline_ms,omitempty"`
 	// NoProgramRetry fails the gang the first time that its program fails, regardless of InfraRetries.
 	NoProgramRetry bool `json:"no_program_retry,omitempty"`
+	// Source is nil unless the gang's project came from a git repository.
+	Source *Source `json:"source,omitempty"`
 }
 
 // GangOfVideo returns the ID of the gang that generates Video. It is deterministic, so a repeated submission creates

@@ -65,6 +65,7 @@ func (s *Spec) Validate() error {
 	s.validateArray(&f)
 	s.validateNodes(&f)
 	s.validateDependencies(&f)
+	s.Source.validate(&f)
 	f = append(f, s.Overrides.Validate(), CheckLabels(s.Labels))
 	if err := CheckInputs(s.Inputs); err != nil {
 		f = append(f, err)

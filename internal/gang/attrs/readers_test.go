@@ -18,6 +18,8 @@ import (
 
 var upload = "sha256:" + strings.Repeat("0", 64)
 
+var commit = strings.Repeat("0", 40)
+
 // samples has an entry for each attribute. value is its JSON value, and meta is the same value as a meta key has it.
 // stored is the part of the stored specification that both must produce. If meta is empty, the meta key must be
 // refused.
@@ -68,6 +70,8 @@ var samples = map[string]struct{ value, meta, stored string }{
 	"project":        {`["` + upload + `"]`, upload, `"project":[{`},
 	"reuse":          {`"never"`, "never", `"reuse":"never"`},
 	"secret_env":     {`{"KEY": "k"}`, "KEY", `"secret_env":{"KEY":"k"}`},
+	"setup":          {`"make"`, "make", `"setup":"make"`},
+	"source":         {`{"commit": "` + commit + `"}`, "", `"source":{"commit":"` + commit},
 	"start_timeout":  {`"1s"`, "1s", `"start_ns":1000000000`},
 	"step_timeout":   {`"1s"`, "1s", `"step_ns":1000000000`},
 	"template":       {`"u"`, "u", `"template":"u"`},

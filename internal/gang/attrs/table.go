@@ -34,6 +34,9 @@ func (d *Draft) Attributes() []Attribute {
 		{Name: gang.OverrideArgs, Form: List, Set: decode.Into(&o.Args, arguments), Default: "the template's", NoMeta: useTaskConfig,
 			Doc: "Replaces the template's arguments, with up to 16 KiB. With `protocol = \"none\"`, they can refer to [run " +
 				"variables](template.md#environment-variables), as in `$${MASTER_PORT}`. Override: `args`."},
+		{Name: gang.FieldSetup, Set: decode.Into(&o.Setup, decode.NonEmpty),
+			Doc: "A shell command that [prepares each member](jobs.md#setup) before its ranks start, such as `pip install -r " +
+				"requirements.txt`. The template needs `protocol = \"none\"`. Override: `command`."},
 		{Name: gang.OverrideEnv, Form: Object, Set: decode.Into(&o.Env, decode.Map(decode.Scalar, `{ NCCL_DEBUG = "INFO" }`)),
 			NoMeta: "the job sets it: use the task's env block",
 			Doc: "Up to 16 KiB of variables that are merged into the template's environment, and stored unencrypted with the gang. They " +
@@ -72,6 +75,10 @@ func (d *Draft) Attributes() []Attribute {
 			Set:    decode.Into(&o.Jobspec, decode.Struct[*gang.Jobspec]("that `gangd submit` derives from a Nomad job")),
 			NoMeta: "gangd derives it from the job: remove it",
 			Doc:    "`gangd submit` derives this from a [Nomad job](#nomad-jobs). Do not write it yourself."},
+		{Name: gang.FieldSource, Form: Object,
+			Set:    decode.Into(&s.Source, decode.Struct[*gang.Source](`{ commit = "ID", branch = "main", modified = false }`)),
+			NoMeta: "gangd submit derives it from the project: remove it",
+			Doc:    "The git `commit` and `branch` of the `project`, and whether it was `modified`. The CLI sets it."},
 		{Name: gang.OverrideImage, Set: decode.Into(&o.Image, decode.NonEmpty), Default: "the template's", NoMeta: useTaskConfig,
 			Doc: "A [container image](../guides/models.md#container-images) for the ranks, from a registry in the tenant's " +
 				"`image_registries`. `command` then replaces its `ENTRYPOINT` and `CMD`, and `args` replaces its `CMD`. Override: " +

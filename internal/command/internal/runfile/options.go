@@ -61,6 +61,8 @@ var textOptions = []struct{ attribute, value, usage string }{
 	{"estimate", "", "The expected run time, as a `DURATION`. It lets a short gang start sooner."},
 	{"array", "", "Run one gang for each of these `INDEXES`, such as 0-99 or 0-99%10. Each finds its own\nin GANGD_ARRAY_INDEX."},
 	{"image", "", "Run in this container `IMAGE`. COMMAND replaces its ENTRYPOINT and CMD."},
+	{"setup", "", "Run this shell `COMMAND` once on each node first, to install what the program needs."},
+	{"model", "", "Provide the model `NAME` or NAME@VERSION from the registry, in $GANGD_MODEL_DIR."},
 	{"processes", "node", "Run COMMAND once for each `UNIT`. With node, it starts its own workers, as torchrun and\nLightning do. With gpu, it is a worker, and gets torchrun's variables."},
 	{"work_dir", "", "Start in this `DIRECTORY`, which is absolute or relative to the project."},
 }
