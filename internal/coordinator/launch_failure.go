@@ -77,7 +77,7 @@ func (ln *launcher) rejectOutdatedKeeper(g *gangs.Gang, l *lanes.Lane) {
 	ln.lanes.Retire(l)
 	why := fmt.Sprintf("the keeper on node %s is older than release %s: upgrade its gangd-driver", ln.nodes.Name(l.Node()), gang.MinNodeRelease)
 	if !l.TooOld() {
-		why = fmt.Sprintf("the keeper on node %s cannot read inputs that a later release has stored: upgrade its gangd-driver", ln.nodes.Name(l.Node()))
+		why = fmt.Sprintf("the keeper on node %s is too old for the gang's setup or inputs: upgrade its gangd-driver", ln.nodes.Name(l.Node()))
 	}
 	ln.stopper.Fail(g, failure.NodeUnfit, why, l)
 }

@@ -34,6 +34,24 @@ func TestTooOld_NewLaneLosesItsGangWithoutARetry(t *testing.T) {
 	}
 }
 
+func TestTooOld_KeeperThatWouldIgnoreTheSetupLosesTheGang(t *testing.T) {
+	w := warmWorld(t, 80, 2, 2)
+	spec := simSpec(8, 8)
+	spec.Overrides = &gang.Overrides{Command: "train", Setup: "install"}
+	spec.Reuse = gang.ReuseNever
+	g := w.core.gangs.Get(w.submit(spec))
+	w.until(2, "a keeper", func() bool { return len(w.keepers) == 1 })
+	k := w.keepersInOrder()[0]
+	hello := w.inbox[string(k.lane)][0].(msg.KeeperAdmit)
+	hello.Protocol = gang.SetupProtocol - 1
+	w.inbox[string(k.lane)][0] = hello
+
+	w.until(2, "success", func() bool { return g.State() == gang.Succeeded })
+	if r := g.Record(); r.Attempt != 2 || r.Failures != 0 || r.Members[0].Node == k.node.id {
+		t.Errorf("attempt %d on %s after %d failures, want attempt 2 away from %s", r.Attempt, r.Members[0].Node, r.Failures, k.node.id)
+	}
+}
+
 func TestTooOld_BusyLaneFinishesItsGangAndGetsNoOther(t *testing.T) {
 	w := warmWorld(t, 80, 1, 1)
 	first, keepers := w.startGang(1, simSpec(8, 8))

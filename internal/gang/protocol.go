@@ -8,6 +8,8 @@ const (
 	// DeliveryProtocol is the first version in which the node, and not the keeper, uploads a program's files, and in
 	// which the leader waits for that upload. Earlier keepers cannot read such files as inputs.
 	DeliveryProtocol = 6
+	// SetupProtocol is the first version in which a keeper runs a gang's setup.
+	SetupProtocol = 6
 	// MinLinkProtocol is the protocol of MinNodeRelease. A driver or keeper with an older protocol finishes its
 	// gangs, and gets no new ones.
 	MinLinkProtocol = 5

@@ -28,10 +28,14 @@ func (o *Overrides) TorchrunEnviron() []string {
 	return list
 }
 
-// ValidateForRunner returns an error if Env sets a variable from which a program with the runner protocol learns its rank.
+// ValidateForRunner returns an error if the overrides cannot apply to a program with the runner protocol. Such a
+// program starts before its run, and learns its rank from variables that Env must not set.
 func (o *Overrides) ValidateForRunner() error {
 	if o == nil {
 		return nil
+	}
+	if o.Setup != "" {
+		return RefuseField(FieldSetup, `requires a template with protocol = "none"; install the runner's packages in an image`)
 	}
 	for _, name := range slices.Sorted(maps.Keys(o.Env)) {
 		if IsTorchrunVariable(name) && IsReservedEnv(name) {

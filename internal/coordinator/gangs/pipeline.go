@@ -233,6 +233,9 @@ func (x *Index) KeeperProtocol(id gang.ID) int {
 	if g == nil {
 		return minProtocol
 	}
+	if o := g.spec.Overrides; o != nil && o.Setup != "" {
+		minProtocol = gang.SetupProtocol
+	}
 	for _, d := range g.spec.After {
 		if d.Input == "" || d.Thumbnail {
 			continue

@@ -125,6 +125,8 @@ func (t Template) admitLauncher(o *gang.Overrides) error {
 	case !t.Launcher || o == nil:
 	case len(o.Project) > 0:
 		return gang.RefuseField(gang.FieldProject, reason+"; use files")
+	case o.Setup != "":
+		return gang.RefuseField(gang.FieldSetup, reason+"; run it at the start of the command")
 	case o.WorkDir != "":
 		return gang.RefuseField(gang.FieldWorkDir, reason+"; change the directory in the command")
 	case len(o.Destinations()) > 0:

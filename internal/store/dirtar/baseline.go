@@ -23,6 +23,8 @@ type stamp struct {
 	Changed  int64 `json:"c,omitempty"` // the ctime, which a program cannot set back
 	// Excluded marks an entry that is never listed, whatever is written to it or below it.
 	Excluded bool `json:"x,omitempty"`
+	// Installed marks a file that the gang's setup wrote. A change to it is listed even if the directory has OnlyNew.
+	Installed bool `json:"i,omitempty"`
 
 	// The remaining fields are set only in the stamp of ".", and describe the whole directory.
 
@@ -88,7 +90,13 @@ func NewBaseline(dir *os.Root) (Baseline, error) {
 }
 
 // Record adds the entries of dir that the baseline does not omit. Unlike NewBaseline, it does not modify dir.
-func (b Baseline) Record(dir *os.Root) error {
+func (b Baseline) Record(dir *os.Root) error { return b.record(dir, false) }
+
+// RecordInstalls adds what the gang's setup has written to dir since the baseline was recorded. Such a file is output
+// only if the program changes it.
+func (b Baseline) RecordInstalls(dir *os.Root) error { return b.record(dir, true) }
+
+func (b Baseline) record(dir *os.Root, installed bool) error {
 	if !b.Has(".") { // add an entry, because an empty baseline would be stored as if there were no baseline
 		b["."] = stamp{}
 	}
@@ -96,7 +104,7 @@ func (b Baseline) Record(dir *os.Root) error {
 		if b.Omits(dir, name) {
 			return false, nil
 		}
-		err := b.add(dir, name)
+		err := b.add(dir, name, installed)
 		if errors.Is(err, fs.ErrNotExist) { // Nomad has just replaced the entry
 			return false, nil
 		}
@@ -104,12 +112,15 @@ func (b Baseline) Record(dir *os.Root) error {
 	})
 }
 
-func (b Baseline) add(dir *os.Root, name string) error {
+func (b Baseline) add(dir *os.Root, name string, installed bool) error {
 	info, err := dir.Lstat(name)
-	if err == nil {
-		b[nameKey(name)] = stampOf(info)
+	if err != nil {
+		return err
 	}
-	return err
+	state := stampOf(info)
+	state.Installed = installed
+	b[nameKey(name)] = state
+	return nil
 }
 
 // Exclude omits names, and everything below them. Their parents are recorded as existing, because mount points are
@@ -168,6 +179,9 @@ func (b Baseline) KeepCaches() {
 	b["."] = top
 }
 
+// KeepsCaches reports whether KeepCaches was called.
+func (b Baseline) KeepsCaches() bool { return b["."].KeepsCaches }
+
 // Has reports whether name existed before the program ran.
 func (b Baseline) Has(name string) bool {
 	_, existed := b[nameKey(name)]
@@ -206,6 +220,9 @@ func (b Baseline) Omits(dir *os.Root, name string) bool {
 		return false // do not omit the entry, so that the listing reports the error
 	case b.Withholds(info), b["."].Overlay && isOverlayRecord(dir, name, info):
 		return true
+	case before.Installed:
+		before.Installed = false
+		return !info.IsDir() && before == stampOf(info)
 	case existed:
 		return !info.IsDir() && (b["."].OnlyNew || before == stampOf(info))
 	}

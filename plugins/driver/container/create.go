@@ -47,6 +47,8 @@ type Spec struct {
 	Hide []string
 	// Share lists directories that all users of the container may write to.
 	Share []string
+	// SharesLayer gives the container the writable layer of the first container, instead of a new one.
+	SharesLayer bool
 	// Dir is created if it is missing. Program must be found from there, or in SearchPath.
 	Dir, Program, SearchPath string
 }
@@ -63,7 +65,7 @@ type setupRequest struct {
 	HostUser             bool
 }
 
-// Create adds a container with a new writable layer. It shares the first container's /tmp and /var/tmp. No command
+// Create adds a container. It shares the first container's /tmp and /var/tmp. No command
 // may run in any container until all are created.
 func (r *Runtime) Create(ctx context.Context, spec Spec) (*Container, error) {
 	r.mu.Lock()
@@ -73,6 +75,10 @@ func (r *Runtime) Create(ctx context.Context, spec Spec) (*Container, error) {
 	r.containers = append(r.containers, c)
 	var mounts []*os.File
 	number := len(r.containers) - 1
+	if spec.SharesLayer {
+		number = 0
+		request.Entries = nil // the first container has added them
+	}
 	c.Layer = filepath.Join(r.cfg.Dir, ranksDir, rootName(number), "upper")
 	err := r.inMountsDir(func() (err error) {
 		mounts, err = r.mountRoot(number, &request)
@@ -101,10 +107,12 @@ func resolveInRoot(root, path string) string {
 // mountRoot creates the detached mounts for a container, and lists their paths in request.
 func (r *Runtime) mountRoot(number int, request *setupRequest) (mounts []*os.File, err error) {
 	root := rootName(number)
-	if err := r.image.mount(root, filepath.Join("..", ranksDir, root)); err != nil {
-		return nil, err
+	if !request.SharesLayer {
+		if err := r.image.mount(root, filepath.Join("..", ranksDir, root)); err != nil {
+			return nil, err
+		}
+		err = os.Chown(root, r.user.uids.onHost(0), r.user.gids.onHost(0))
 	}
-	err = os.Chown(root, r.user.uids.onHost(0), r.user.gids.onHost(0))
 	add := func(path string) {
 		mount, cloneErr := clone(path)
 		mounts = append(mounts, mount)

@@ -22,7 +22,7 @@ func TestAttemptPort_NeverReachesTheLanesNextGang(t *testing.T) {
 	k.open(t, run)
 	near, far := net.Pipe()
 	port := attemptPort{&execSession{commands: k.extraCommands, attempt: machine.AttemptOf(run)}, dialFunc(func() net.Conn {
-		k.extraCommands.open(runner.Attempt{Gang: "next"}, nil, nil)
+		k.extraCommands.open(runner.Attempt{Gang: "next"}, nil, nil, nil)
 		return near
 	})}
 	if _, err := port.Dial(t.Context()); !errors.Is(err, errNotRunning) {

@@ -315,7 +315,7 @@ func (k *keeper) perform(ctx context.Context, now time.Time, a machine.Action) {
 	case machine.Dispatch:
 		k.relay.startRun(now, a.Run)
 		ctx, k.cancelRun = context.WithCancel(ctx)
-		go func() { k.post(k.dispatch(ctx, a)) }()
+		go k.startRun(ctx, a)
 	case machine.Store:
 		k.stopRun()
 		ctx, k.cancelStore = context.WithCancel(ctx)

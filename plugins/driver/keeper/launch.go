@@ -70,19 +70,33 @@ func (k *keeper) prepare(ctx context.Context, a machine.Prepare) error {
 	return err
 }
 
-// dispatch prepares a run, and sends it to all ranks.
-func (k *keeper) dispatch(ctx context.Context, a machine.Dispatch) machine.Dispatched {
+// startRun dispatches a run and posts the result. It then runs the gang's setup, if there is one.
+func (k *keeper) startRun(ctx context.Context, a machine.Dispatch) {
+	dispatched, gate := k.dispatch(ctx, a)
+	c := k.hooks.Latest()
+	k.post(dispatched)
+	if dispatched.Err == nil && gate != nil {
+		k.runSetup(c, a.Run, gate)
+	}
+}
+
+// dispatch prepares a run, and sends it to all ranks. If the gang has a setup, they wait at the returned gate.
+func (k *keeper) dispatch(ctx context.Context, a machine.Dispatch) (machine.Dispatched, *setupGate) {
 	k.runCleanups.Wait() // the run must not see the files of the gang before it
 	c, err := k.hooks.PrepareRun(ctx, a)
+	var gate *setupGate
+	if err == nil && c.SetupCommand() != nil {
+		gate, err = newSetupGate(ctx)
+	}
 	if err == nil {
-		err = k.ranks.run(c, a.Run)
+		err = k.ranks.run(c, a.Run, gate)
 	}
 	e := machine.Dispatched{Attempt: machine.AttemptOf(a.Run), Err: err}
 	if err == nil {
 		e.MasterPort, e.RshTicket = c.StartServing()
 		e.RestoreWarning = c.RestoreWarning()
 	}
-	return e
+	return e, gate
 }
 
 // stopRun ends a run's extra commands and its hooks' background work. It does not delete the run's files.

@@ -76,8 +76,8 @@ func TestHooks_FailedRunLeavesNoFiles(t *testing.T) {
 	k := newTestKeeper(t, lane.Config{})
 	lost := &linkpb.Artifact{Key: "inputs/video_1/" + weights.Sum(nil), Sha256: weights.Sum(nil), Bytes: 1}
 	run := &linkpb.Run{Gang: "sea-1", Attempt: 1, Member: 1, BlobUrl: "file://" + t.TempDir(), Inputs: map[string]*linkpb.Artifact{"image": lost}}
-	if err := k.dispatch(t.Context(), machine.Dispatch{Run: run}).Err; !errors.Is(err, machine.ErrInput) {
-		t.Fatalf("got %v, want bad input", err)
+	if e, _ := k.dispatch(t.Context(), machine.Dispatch{Run: run}); !errors.Is(e.Err, machine.ErrInput) {
+		t.Fatalf("got %v, want bad input", e.Err)
 	}
 	pattern := filepath.Join(k.cfg.TaskDir, "local/*/*")
 	before, _ := filepath.Glob(pattern)

@@ -54,7 +54,7 @@ func TestRanks_Locality(t *testing.T) {
 			c.change(k, tree)
 			config := prepareWith(t, k, nil, hooks.NUMA{Root: tree.Root})
 			for local, want := range c.want {
-				child, err := k.ranks.start(config, local, runner.Attempt{})
+				child, err := k.ranks.start(config, local, runner.Attempt{}, nil)
 				if err != nil {
 					t.Fatal(err)
 				}

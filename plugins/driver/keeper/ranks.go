@@ -72,7 +72,7 @@ func (r *ranks) startResident(ctx context.Context, c *launch.Config, local int) 
 			return errors.Join(fmt.Errorf("give rank %d its socket: %w", local, err), listener.Close())
 		}
 	}
-	child, err := r.start(c, local, runner.Attempt{})
+	child, err := r.start(c, local, runner.Attempt{}, nil)
 	if err != nil {
 		return errors.Join(err, listener.Close())
 	}
@@ -82,7 +82,7 @@ func (r *ranks) startResident(ctx context.Context, c *launch.Config, local int) 
 
 // start starts a rank for one run or, with a zero attempt, for the life of the lane. It does not wait for a file
 // system while it holds mu, because terminate needs mu too.
-func (r *ranks) start(c *launch.Config, local int, attempt runner.Attempt) (*process.Child, error) {
+func (r *ranks) start(c *launch.Config, local int, attempt runner.Attempt, stdin *os.File) (*process.Child, error) {
 	command, err := c.Rank(local)
 	if err != nil {
 		return nil, err
@@ -107,7 +107,7 @@ func (r *ranks) start(c *launch.Config, local int, attempt runner.Attempt) (*pro
 		return nil, errEnding
 	}
 	kills := r.group.OOMKills()
-	child, err := prepared.Start(out, errOut)
+	child, err := prepared.StartWith(process.Stdio{In: stdin, Out: out, Err: errOut})
 	if err != nil {
 		return nil, c.StartError(local, err)
 	}
@@ -194,7 +194,8 @@ func (r *ranks) listen(ctx context.Context, local int, listener *runner.Listener
 }
 
 // run sends a run to resident ranks, or starts ranks for it. Then it enables the extra commands of `gangd exec` and mpirun.
-func (r *ranks) run(c *launch.Config, run *linkpb.Run) error {
+// gate is nil unless the gang has a setup.
+func (r *ranks) run(c *launch.Config, run *linkpb.Run, gate *setupGate) error {
 	r.output.firstRank.Store(int64(run.GetFirstRank()))
 	r.output.activity.last.Store(nil)
 	r.refusedForks.Store(int64(r.group.RefusedForks()))
@@ -204,7 +205,7 @@ func (r *ranks) run(c *launch.Config, run *linkpb.Run) error {
 			if err := r.send(local, c.Order(local)); err != nil {
 				return fmt.Errorf("send the run command to rank %d: %w", local, err)
 			}
-		} else if _, err := r.start(c, local, machine.AttemptOf(run)); err != nil {
+		} else if _, err := r.start(c, local, machine.AttemptOf(run), gate.stdin()); err != nil {
 			return err
 		}
 	}
@@ -212,7 +213,7 @@ func (r *ranks) run(c *launch.Config, run *linkpb.Run) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.endGrace == nil {
-		r.extraCommands.open(machine.AttemptOf(run), exec, refusal)
+		r.extraCommands.open(machine.AttemptOf(run), exec, refusal, gate)
 	}
 	return nil
 }

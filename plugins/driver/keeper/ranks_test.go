@@ -72,7 +72,7 @@ func TestEnd_WorksWithoutCgroups(t *testing.T) {
 		Command: "/bin/sh",
 		Args:    []string{"-c", `setsid sh -c 'trap "" TERM; echo $$ > orphan; sleep 600; :' & sleep 600`},
 	})
-	if _, err := k.ranks.start(k.hooks.Latest(), 0, runner.Attempt{}); err != nil {
+	if _, err := k.ranks.start(k.hooks.Latest(), 0, runner.Attempt{}, nil); err != nil {
 		t.Fatal(err)
 	}
 	orphan := 0
@@ -86,7 +86,7 @@ func TestEnd_WorksWithoutCgroups(t *testing.T) {
 		t.Fatal(err)
 	}
 	k.perform(t.Context(), t0, machine.Terminate{Signal: syscall.SIGTERM, Grace: 50 * time.Millisecond})
-	if _, err := k.ranks.start(k.hooks.Latest(), 1, runner.Attempt{}); !errors.Is(err, errEnding) {
+	if _, err := k.ranks.start(k.hooks.Latest(), 1, runner.Attempt{}, nil); !errors.Is(err, errEnding) {
 		t.Errorf("a rank of an ending lane started: %v", err)
 	}
 	awaitGone(t, k.events)
@@ -115,7 +115,7 @@ func TestEnd_WaitsForCheckpointUploads(t *testing.T) {
 func TestEnd_MarksEarlierExits(t *testing.T) {
 	for _, killed := range []bool{true, false} {
 		k := newTestKeeper(t, lane.Config{Command: "/bin/sleep", Args: []string{"600"}})
-		child, err := k.ranks.start(k.hooks.Latest(), 0, runner.Attempt{})
+		child, err := k.ranks.start(k.hooks.Latest(), 0, runner.Attempt{}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -148,7 +148,7 @@ func TestEnd_IgnoresABlockedStart(t *testing.T) {
 	k := newTestKeeper(t, lane.Config{Command: fifo})
 	started := make(chan error, 2)
 	go func() {
-		_, err := k.ranks.start(k.hooks.Latest(), 0, runner.Attempt{})
+		_, err := k.ranks.start(k.hooks.Latest(), 0, runner.Attempt{}, nil)
 		started <- err
 	}()
 	go func() {
@@ -347,7 +347,7 @@ func startBlockedSaves(t *testing.T, k *keeper) {
 
 func TestRanks_SecondEndShortensTheGrace(t *testing.T) {
 	k := newTestKeeper(t, lane.Config{Command: "/bin/sleep", Args: []string{"600"}})
-	child, err := k.ranks.start(k.hooks.Latest(), 0, runner.Attempt{})
+	child, err := k.ranks.start(k.hooks.Latest(), 0, runner.Attempt{}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -42,6 +42,9 @@ func maskEvent(secrets *mask.Secrets, event machine.Event) machine.Event {
 	case machine.Dispatched:
 		e.Err = secrets.Error(e.Err)
 		return e
+	case machine.SetupFailed:
+		e.Err = secrets.Error(e.Err)
+		return e
 	case machine.Uploaded:
 		e.Err = secrets.Error(e.Err)
 		return e

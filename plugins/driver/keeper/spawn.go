@@ -52,6 +52,7 @@ type extraCommands struct {
 	attempt runner.Attempt // zero between attempts
 	refusal error
 	exec    launch.Exec
+	gate    *setupGate // nil unless the attempt has a setup
 	running map[*extraProcess]bool
 }
 
@@ -108,9 +109,10 @@ func (s *extraCommands) checkSpawn(attempt runner.Attempt) error {
 }
 
 // open enables spawn for an attempt. If refusal is not nil, spawn returns that error instead.
-func (s *extraCommands) open(attempt runner.Attempt, exec launch.Exec, refusal error) {
+func (s *extraCommands) open(attempt runner.Attempt, exec launch.Exec, refusal error, gate *setupGate) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.gate = gate
 	s.attempt = attempt
 	s.exec = exec
 	s.refusal = refusal
@@ -131,10 +133,21 @@ func (s *extraCommands) close(signal syscall.Signal) {
 	}
 }
 
+// awaitSetup returns once the attempt's setup has succeeded, or ctx has ended.
+func (s *extraCommands) awaitSetup(ctx context.Context) error {
+	s.mu.Lock()
+	gate := s.gate
+	s.mu.Unlock()
+	return gate.await(ctx)
+}
+
 // shellRunner returns the function that runs the commands of mpirun's remote shell. As with ssh, a command lasts
 // until it has exited and its output is closed.
 func (s *extraCommands) shellRunner(run *linkpb.Run) rsh.Runner {
 	return func(ctx context.Context, command string, stdio rsh.Stdio) (int, error) {
+		if err := s.awaitSetup(ctx); err != nil { // member 0 may have finished its own setup first
+			return 0, err
+		}
 		files, err := openExecFiles(false)
 		if err != nil {
 			return 0, err

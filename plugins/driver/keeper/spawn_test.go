@@ -28,7 +28,7 @@ func (k *execLane) open(t *testing.T, run *linkpb.Run) {
 		t.Fatal(err)
 	}
 	exec, refusal := c.Exec()
-	k.extraCommands.open(machine.AttemptOf(run), exec, refusal)
+	k.extraCommands.open(machine.AttemptOf(run), exec, refusal, nil)
 }
 
 // newExecLane returns a lane that allows extra commands, and a run for it.

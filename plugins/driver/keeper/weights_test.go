@@ -78,9 +78,9 @@ func (p *pinnedLane) damage() {
 // requireUnusable dispatches a run, and checks that the dispatch fails with ErrPinUnusable.
 func (p *pinnedLane) requireUnusable() {
 	p.t.Helper()
-	err := p.dispatch(p.t.Context(), machine.Dispatch{Run: &linkpb.Run{Gang: "sea-1", Attempt: 1, Member: 1, World: 1, Peers: []string{"a"}}}).Err
-	if !errors.Is(err, machine.ErrPinUnusable) {
-		p.t.Errorf("got %v, want ErrPinUnusable", err)
+	e, _ := p.dispatch(p.t.Context(), machine.Dispatch{Run: &linkpb.Run{Gang: "sea-1", Attempt: 1, Member: 1, World: 1, Peers: []string{"a"}}})
+	if !errors.Is(e.Err, machine.ErrPinUnusable) {
+		p.t.Errorf("got %v, want ErrPinUnusable", e.Err)
 	}
 }
 
@@ -108,7 +108,7 @@ func TestPins_DiscardDuringALoadIsNotBlamedOnTheGang(t *testing.T) {
 	p := newPinnedLane(t, lane.Config{Command: "/bin/sh", Args: []string{"-c", `cat "$GANGD_MODEL_DIR/model"`}})
 	p.damage()
 	p.must(p.cache.Verify(t.Context(), p.lease.Digest))
-	_, err := p.ranks.start(p.config, 0, runner.Attempt{})
+	_, err := p.ranks.start(p.config, 0, runner.Attempt{}, nil)
 	p.must(err)
 	requireDiscard(t, <-p.events)
 }

@@ -17,6 +17,10 @@ func (Output) PrepareRun(_ context.Context, d *launch.RunDraft) error {
 		return nil // only a runner's validated result may leave the node
 	}
 	dirs, err := d.OutputDirs()
+	d.Output = dirs
+	if d.Overrides.Setup != "" {
+		dirs = launch.OutputDuringSetup(dirs)
+	}
 	if err == nil {
 		err = spool.Register(d.Lane.AllocDir, d.LaneDir, d.Run, dirs)
 	}

@@ -72,6 +72,9 @@ func checkOverrides(d *launch.LaneDraft, run *linkpb.Run) (*gang.Overrides, erro
 	if err := o.ValidateForRunner(); err != nil && d.Lane.Resident() {
 		return nil, err
 	}
+	if o.Setup != "" && d.Lane.LauncherLen > 0 {
+		return nil, errors.New("setup cannot be used with a template that has a launcher")
+	}
 	return o, errors.Join(o.Validate(), d.Lane.Overrides.Check(run.GetTenant(), o))
 }
 
@@ -115,8 +118,10 @@ func overrideProgram(c lane.Config, o *gang.Overrides) (p launch.Program, err er
 		} else if _, missing := os.Lstat(filepath.Join(base, command)); missing != nil && len(o.Project) > 0 {
 			base = files
 		}
-		if !launch.HasTree(c, o) {
-			searchPath, _ := taskconfig.ExpandRunVariables(p.Env["PATH"], p.Env) // the run's directories hold no program yet
+		searchPath, _ := taskconfig.ExpandRunVariables(p.Env["PATH"], p.Env) // the run's directories hold no program yet
+		if o.Setup != "" {
+			command = uploadedProgram(command, searchPath, base)
+		} else if !launch.HasTree(c, o) {
 			command, err = process.LookPath(command, searchPath, base)
 		} else if strings.Contains(command, "/") && !filepath.IsAbs(command) { // the spawner looks it up among the mounts
 			command = filepath.Join(base, command)
@@ -124,6 +129,15 @@ func overrideProgram(c lane.Config, o *gang.Overrides) (p launch.Program, err er
 	}
 	p.Argv = append([]string{command}, args...)
 	return p, err
+}
+
+// uploadedProgram returns the path of a command if it is a file in dir. It returns any other command unchanged, to be
+// looked up after the setup, which may install it.
+func uploadedProgram(command, searchPath, dir string) string {
+	if path, err := process.LookPath(command, searchPath, dir); err == nil && path == filepath.Join(dir, command) {
+		return path
+	}
+	return command
 }
 
 // workDir returns the gang's work_dir or project as an absolute path, or "".

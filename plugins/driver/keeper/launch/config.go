@@ -46,7 +46,7 @@ func (c *Config) Rank(local int) (process.Command, error) {
 	if err == nil && d.BindInLauncher != nil {
 		command.Argv = d.BindInLauncher(command.Argv, local)
 	}
-	return d.inContainer(command, local), err
+	return d.inContainer(d.afterSetup(command), local), err
 }
 
 // rankEnv returns a rank's own variables, and creates its mounts.
@@ -150,6 +150,7 @@ func (d *RunDraft) resolve(c process.Command, local int) (process.Command, error
 	default:
 		c.Env = slices.DeleteFunc(envList(envMap(slices.Concat(c.Env, gangVars))), isRemoval)
 	}
+	c.Env = d.withInstallDefaults(c.Env)
 	return c, nil
 }
 

@@ -36,7 +36,8 @@ func (d *RunDraft) CreateContainers(ctx context.Context) error {
 		}
 		spec := d.containerSpec(rankVars)
 		spec.Dir = command.Dir
-		spec.Program = command.Argv[0]
+		spec.SharesLayer = d.sharesLayer(local)
+		spec.Program = d.afterSetup(command).Argv[0]
 		spec.SearchPath = envMap(command.Env)["PATH"]
 		created, err := d.Image.Create(ctx, spec)
 		if err != nil {
@@ -46,6 +47,9 @@ func (d *RunDraft) CreateContainers(ctx context.Context) error {
 	}
 	return nil
 }
+
+// sharesLayer reports whether a rank uses the writable layer of the member's first rank, in which the setup runs.
+func (d *RunDraft) sharesLayer(local int) bool { return local > 0 && d.Overrides.Setup != "" }
 
 // inContainer wraps a resolved command so that it runs in a rank's container, if the lane has an image.
 func (d *RunDraft) inContainer(c process.Command, local int) process.Command {

@@ -62,6 +62,8 @@ type RunDraft struct {
 	MasterPort    uint32
 	// CheckpointDirs is empty for a runner.
 	CheckpointDirs []taskdir.OutputDir
+	// Output holds the directories in which the run writes, with their state before it starts.
+	Output []taskdir.OutputDir
 	// Env holds variables for all ranks. They override the program's.
 	Env map[string]string
 	// EnterRank, if set, creates the mounts for the rank that starts next, and returns that rank's own variables.

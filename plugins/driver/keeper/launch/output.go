@@ -139,6 +139,9 @@ var systemDirs = []string{"bin", "dev", "etc", "lib", "lib64", "opt", "proc", "r
 func (d *RunDraft) containerDirs() []taskdir.OutputDir {
 	var dirs []taskdir.OutputDir
 	for local, c := range d.Containers {
+		if d.sharesLayer(local) {
+			continue
+		}
 		suffix := ""
 		if local > 0 {
 			suffix = fmt.Sprintf(".rank-%d", int(d.Run.GetFirstRank())+local)

@@ -19,6 +19,13 @@ type (
 	Ordered struct{ Order *linkpb.KeeperOrder }
 	// Prepared is the result of Prepare. If Err is nil, the GPUs are free and a resident runner has been started.
 	Prepared struct{ Err error }
+	// SetupFailed means that the gang's setup has ended with an error or, if Err is set, could not be completed. It
+	// follows the run's Dispatched event.
+	SetupFailed struct {
+		Attempt runner.Attempt
+		Ended   Exited
+		Err     error
+	}
 	// PinDiscarded means that the cache has discarded a damaged file that the ranks may have read.
 	PinDiscarded struct{ Err error }
 	// Stopped means that Nomad, or a signal from another process on the node, has stopped the task.

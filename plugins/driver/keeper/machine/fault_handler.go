@@ -68,6 +68,19 @@ func (h *faultHandler) handlePinDiscarded(err error) {
 	}
 }
 
+// handleSetupFailed fails a run whose ranks are still waiting for its setup.
+func (h *faultHandler) handleSetupFailed(e SetupFailed) {
+	r := h.status.findLive(e.Attempt)
+	switch {
+	case r == nil || r.isAborting() || r.hasAllResults(): // the setup was stopped with the run
+	case e.Err != nil:
+		h.stopper.failRun(r, 0, dispatchError(fmt.Errorf("setup: %w", e.Err)))
+	default:
+		message := "setup " + h.describeExit(e.Ended, "")
+		h.stopper.failRun(r, 0, runner.Error{Class: gang.ClassExit, Retryable: true, Message: message, ExitCode: e.Ended.Exit.Code})
+	}
+}
+
 // handleConnectionFailed treats a rank as lost because its connection has failed, or it has violated the protocol.
 func (h *faultHandler) handleConnectionFailed(local int, err error) {
 	description := fmt.Sprintf("lost its runner protocol connection: %v", err)

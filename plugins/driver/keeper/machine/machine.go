@@ -80,6 +80,8 @@ func (m *Machine) route(e Event) {
 		m.monitor.handleRankEvent(e)
 	case Dispatched:
 		m.monitor.handleDispatched(e)
+	case SetupFailed:
+		m.faults.handleSetupFailed(e)
 	case Active:
 		m.monitor.handleActive(e)
 	case Prefetched:

@@ -39,7 +39,7 @@ func (p *pause) postpone(e Event) bool {
 
 func needsRunningRanks(e Event) bool {
 	switch e := e.(type) {
-	case RankMessage, ConnectionFailed, Exited, MemberZeroEnded:
+	case RankMessage, ConnectionFailed, Exited, SetupFailed, MemberZeroEnded:
 		return true
 	case Ordered:
 		return e.Order.GetSave() != nil || e.Order.GetComplete() != nil

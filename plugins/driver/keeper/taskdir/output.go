@@ -43,6 +43,12 @@ const (
 // Delivered reports whether the program's files in the directory are kept.
 func (d OutputDir) Delivered() bool { return d.Kind != KindScratch && d.Kind != KindInput }
 
+// HoldsInstalls reports whether the files that a gang's setup writes to the directory are left out of the output.
+// That is true unless the directory is only for results or checkpoints.
+func (d OutputDir) HoldsInstalls() bool {
+	return d.Delivered() && d.Kind != KindCheckpoint && d.Baseline != nil && !d.Baseline.KeepsCaches()
+}
+
 // ListOutput returns the merged listing of dirs. omit may be nil. The caller closes the listing.
 func ListOutput(ctx context.Context, dirs []OutputDir, omit func(name string, entry fs.DirEntry) bool) *dirtar.Listing {
 	l := new(dirtar.Listing)
