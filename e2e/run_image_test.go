@@ -16,7 +16,7 @@ func testRunInImage(t *testing.T, c *testCluster) {
 	c.run("nomad", "job", "run", "-detach", "-var", `volumes=["data"]`, "jobspecs/jobspec/jobspec.nomad.hcl")
 	allowDataVolume(t, c)
 	origin := startPasswordRegistry(t)
-	image := origin.push("team/run:1", v1.Config{Env: []string{"PATH=/bin"}}, imageLayer(t, "sh", "cat", "mkfifo", "rm", "sleep"))
+	image := origin.push("team/run:1", v1.Config{Env: []string{"PATH=/bin"}}, imageLayer(t, "sh", "cat", "chmod", "mkfifo", "rm", "sleep"))
 	user := c.tenant("image-run-user")
 	user.env = append(user.env, "GANGD_IMAGE_PASSWORD="+origin.password)
 	e := newEngineer(t, user, fstest.MapFS{"train.sh": {Data: []byte(`cat /data/data; echo " $1"; echo weights >model.pt`)}})
@@ -33,6 +33,7 @@ func testRunInImage(t *testing.T, c *testCluster) {
 	stdout, _ = e.requireRun(0, inImage("-gpus", "2", "-env", "GROUP_RANK=", "-env", "MASTER_PORT=1", "--", "sh", "-c", variables)...)
 	requireSubstrings(t, stdout, "omitted removed 1\n")
 	e.requireRun(127, inImage("python")...)
+	e.testSetupInImage(inImage)
 
 	cmd, keyboard, screen := e.startOnTerminal(inImage("-t", "-env", "PS1=ready>", "--", "sh")...)
 	readUntil(t, screen, "ready>")

@@ -106,6 +106,8 @@ func testRunCommands(t *testing.T, c *testCluster) {
 		{"arguments arrive unchanged", engineer.testPassesArguments},
 		{"once for each node or GPU", engineer.testProcessesFlag},
 		{"exit codes", engineer.testExitCodes},
+		{"a setup", engineer.testSetup},
+		{"a model", func(e engineer) { e.testModel(c.with(e.t)) }},
 		{"an array", engineer.testArray},
 		{"a crash keeps the last save", engineer.testKeepsLastSave},
 		{"a lost member is retried", engineer.testRetriesLostMember},

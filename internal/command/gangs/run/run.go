@@ -121,6 +121,11 @@ func (cmd *Command) submitAndFollow(ctx context.Context, c *client.Client, argv 
 	if _, err := cmd.options.Draft(argv).Request(placeholderProject); err != nil {
 		return cmd.refuse(err)
 	}
+	if err := checkModel(ctx, c, cmd.options.Model()); errors.As(err, new(*gang.RefusedError)) {
+		return cmd.refuse(err)
+	} else if err != nil {
+		return cmdline.Fail(ctx, cmd.status, err)
+	}
 	uploads := upload.NewUploader(ctx, c)
 	archive, err := cmd.packProject(ctx, uploads)
 	if err != nil {

@@ -187,6 +187,9 @@ func (o *Options) HasExplicitProject() bool {
 // IsArray reports whether the options describe an array.
 func (o *Options) IsArray() bool { return *o.texts["array"] != "" }
 
+// Model returns the value of -model.
+func (o *Options) Model() string { return *o.texts["model"] }
+
 // HasDefaultTemplate reports whether the user left the template to gangd.
 func (o *Options) HasDefaultTemplate() bool { return *o.texts["template"] == DefaultTemplate }
 
