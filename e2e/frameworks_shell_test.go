@@ -161,7 +161,7 @@ func (c *testCluster) listFiles(dir string) map[string]fileSummary {
 	c.t.Helper()
 	files := make(map[string]fileSummary)
 	must(c.t, filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || !entry.Type().IsRegular() {
+		if err != nil || !entry.Type().IsRegular() || entry.Name() == downloadMarker {
 			return err
 		}
 		info, err := entry.Info()

@@ -195,7 +195,7 @@ func (r *generatedRun) download(options []string) download {
 	}
 	defer root.Close()
 	must(r.t, fs.WalkDir(root.FS(), ".", func(name string, entry fs.DirEntry, err error) error {
-		if err != nil {
+		if err != nil || name == downloadMarker {
 			return err
 		}
 		if entry.IsDir() {

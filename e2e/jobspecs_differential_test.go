@@ -88,7 +88,7 @@ func (r jobResult) addLine(index int, stream, text string) {
 
 func (r jobResult) addFiles(t testing.TB, dir string) {
 	must(t, fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
-		if err != nil || name == "." {
+		if err != nil || name == "." || name == downloadMarker {
 			return err
 		}
 		path := filepath.Join(dir, name)

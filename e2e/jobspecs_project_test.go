@@ -99,7 +99,7 @@ func testProjectsRunAsTenant(t *testing.T, c *testCluster) {
 			names = append(names, name)
 			return err
 		}))
-		if got := strings.Join(names, " "); got != ". local local/new local/own new result" {
+		if got := strings.Join(names, " "); got != ". "+downloadMarker+" local local/new local/own new result" {
 			t.Errorf("%s: the output has %s, want only what the script wrote", want, got)
 		}
 	}

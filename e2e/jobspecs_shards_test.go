@@ -57,7 +57,9 @@ func testShardsResumeTheirOwnState(t *testing.T, c *testCluster) {
 	files, err := os.ReadDir(dir)
 	must(t, err)
 	for _, f := range files {
-		states += c.readFile(dir, f.Name())
+		if f.Name() != downloadMarker {
+			states += c.readFile(dir, f.Name())
+		}
 	}
 	requireSubstrings(t, states, "0", "1", "2")
 

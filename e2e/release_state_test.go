@@ -430,7 +430,7 @@ func (c *testCluster) outputFiles(cli string, id gang.ID) map[string]string {
 	c.run(cli, "download", string(id), dir)
 	files := make(map[string]string)
 	must(c.t, fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
-		if err == nil && !entry.IsDir() {
+		if err == nil && !entry.IsDir() && name != downloadMarker {
 			files[name] = c.readText(dir, name)
 		}
 		return err

@@ -63,7 +63,7 @@ func testNoResultIsLost(t *testing.T, c *testCluster) {
 	}
 	wantFiles := func(dir string, names ...string) {
 		t.Helper()
-		found, err := filepath.Glob(filepath.Join(dir, "*"))
+		found, err := filepath.Glob(filepath.Join(dir, "[^.]*"))
 		must(t, err)
 		for i := range found {
 			found[i] = filepath.Base(found[i])

@@ -109,6 +109,7 @@ func testRunCommands(t *testing.T, c *testCluster) {
 		{"a setup", engineer.testSetup},
 		{"a model", func(e engineer) { e.testModel(c.with(e.t)) }},
 		{"an array", engineer.testArray},
+		{"the same command works twice", engineer.testSameCommandTwice},
 		{"a crash keeps the last save", engineer.testKeepsLastSave},
 		{"a lost member is retried", engineer.testRetriesLostMember},
 		{"Ctrl-C cancels", engineer.testCtrlCCancels},

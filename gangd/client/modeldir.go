@@ -105,16 +105,17 @@ func hubCommit(repository, revision string) (string, error) {
 }
 
 // list returns the model's files. Their Pieces are allocated, but do not hold the hashes yet. It skips the metadata
-// of Git and Hugging Face.
+// of Git, Hugging Face and "gangd download".
 func (d *modelDir) list() (files []ManifestFile, err error) {
 	err = fs.WalkDir(d.root.FS(), d.base, func(name string, entry fs.DirEntry, err error) error {
 		relative := strings.TrimPrefix(name, d.base+"/")
+		isOfDownload := strings.HasPrefix(path.Base(name), ".gangd-") || strings.HasSuffix(name, ".gangd-partial")
 		switch {
 		case err != nil:
 			return err
-		case entry.IsDir() && (entry.Name() == ".git" || relative == ".cache/huggingface"):
+		case entry.IsDir() && (entry.Name() == ".git" || relative == ".cache/huggingface" || isOfDownload):
 			return fs.SkipDir
-		case entry.IsDir():
+		case entry.IsDir() || isOfDownload:
 			return nil
 		}
 		root, name := d.locate(name)

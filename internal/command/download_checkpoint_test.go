@@ -19,6 +19,7 @@ import (
 
 	"github.com/gangd/gangd/internal/api"
 	"github.com/gangd/gangd/internal/command/internal/commandtest"
+	"github.com/gangd/gangd/internal/command/internal/destination"
 	"github.com/gangd/gangd/internal/command/internal/exit"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/gang/ganginfo"
@@ -142,7 +143,7 @@ func (g *savingGang) wantFiles(want map[string]string) (errOut string) {
 	g.must(fs.WalkDir(dir, ".", func(name string, _ fs.DirEntry, err error) error {
 		if target, err := fs.ReadLink(dir, name); err == nil {
 			got[name] = "-> " + target
-		} else if text, err := fs.ReadFile(dir, name); err == nil {
+		} else if text, err := fs.ReadFile(dir, name); err == nil && name != destination.MarkerName {
 			got[name] = string(text)
 		}
 		return err

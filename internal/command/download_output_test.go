@@ -15,6 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/api"
 	"github.com/gangd/gangd/internal/command/internal/cmdline"
 	"github.com/gangd/gangd/internal/command/internal/commandtest"
+	"github.com/gangd/gangd/internal/command/internal/destination"
 	"github.com/gangd/gangd/internal/command/internal/exit"
 	"github.com/gangd/gangd/internal/command/internal/fetch"
 	"github.com/gangd/gangd/internal/command/internal/terminal"
@@ -62,7 +63,7 @@ func downloaded(t *testing.T, dir string) sizes {
 	got := sizes{}
 	_ = filepath.Walk(dir, func(path string, _ fs.FileInfo, _ error) error {
 		info, err := os.Stat(path)
-		if err == nil && !info.IsDir() {
+		if err == nil && !info.IsDir() && info.Name() != destination.MarkerName {
 			got[strings.TrimPrefix(path, dir+"/")] = info.Size()
 			if info.Mode()&0o100 == 0 {
 				t.Errorf("%s is no longer executable", path)
@@ -151,7 +152,7 @@ var fetchers = map[string]func(*savingGang, *terminal.Terminal, *client.Client) 
 
 func (g *savingGang) asElement() client.Gang {
 	element := api.GangView(*g.Status)
-	element.Array = &client.ArrayElement{Index: 3}
+	element.Array = &client.ArrayElement{ID: "sea", Index: 3}
 	return element
 }
 

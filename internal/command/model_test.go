@@ -88,6 +88,7 @@ func TestModelCommands(t *testing.T) {
 	address := startRegistry(t, t.TempDir())
 	dir := modelTree(t, map[string]string{
 		"plain/config.json": "{}", "plain/vae/weights": "first", "plain/.git/HEAD": "skipped", "plain/.cache/huggingface/lock": "skipped",
+		"plain/.gangd-download": "skipped", "plain/.gangd-earlier.a/weights": "skipped", "plain/checkpoint.gangd-partial/a": "skipped",
 		hub + "refs/main": "c2\n", hub + "blobs/0": "{}", hub + "blobs/1": "first", hub + "blobs/2": "second",
 		hub + "snapshots/c1/config.json": "->../../blobs/0", hub + "snapshots/c1/vae/weights": "->../../../blobs/1",
 		hub + "snapshots/c2/config.json": "->../../blobs/0", hub + "snapshots/c2/vae/weights": "->../../../blobs/2", hub + "snapshots/c2/empty": "",

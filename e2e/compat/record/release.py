@@ -39,7 +39,8 @@ def id_of(path: str) -> str:
 
 
 def read_tree(root: Path) -> dict[str, str]:
-    return {str(file.relative_to(root)): file.read_text() for file in sorted(root.rglob("*")) if file.is_file()}
+    files = (file for file in sorted(root.rglob("*")) if file.is_file() and file.name != ".gangd-download")
+    return {str(file.relative_to(root)): file.read_text() for file in files}
 
 
 class Release:

@@ -27,9 +27,10 @@ func (*Command) Describe() cmdline.Description {
 		Arguments: " ID PATH",
 		Synopsis:  "Download the output or checkpoint of a gang",
 		Text: "Writes the output of a gang that has ended to PATH. If the output is a directory,\n" +
-			"PATH must be new or empty, and receives the files of all members and attempts. Where\n" +
-			"these differ under one name, later members get the suffix .member-N, and earlier\n" +
-			"attempts .attempt-N. If a file could not be stored, the command exits with 1.\n" +
+			"PATH must be new, empty or an earlier download, which is moved to PATH.ID. It receives\n" +
+			"the files of all members and attempts. Where these differ under one name, later members\n" +
+			"get the suffix .member-N, and earlier attempts .attempt-N. If a file could not be\n" +
+			"stored, the command exits with 1.\n" +
 			"For an array, PATH is a directory with an entry for each index. ID may be the name\n" +
 			"or a prefix of your own gang. The command prints the full ID.\n\n" +
 			"The output of a failed or cancelled gang is partial. The command waits for the upload,\n" +

@@ -63,7 +63,7 @@ func (cmd *Command) Flags(t *terminal.Terminal, flags *flag.FlagSet) {
 	cmd.options = runfile.NewOptions(flags, t.Getenv)
 	flags.BoolVar(&cmd.detach, "detach", false, "Print the gang's ID and exit as soon as it is accepted.")
 	flags.BoolVar(&cmd.printFile, "print", false, "Print the equivalent gang file instead of running it.")
-	flags.StringVar(&cmd.output, "o", "", "After a success, download the output to `DIRECTORY`, which must be new or empty. The\nfinal checkpoint goes to DIRECTORY/"+gang.CheckpointFolder+".")
+	flags.StringVar(&cmd.output, "o", "", "After a success, download the output to `DIRECTORY`. An earlier download is moved\naside. The final checkpoint goes to DIRECTORY/"+gang.CheckpointFolder+".")
 	cmd.connector.Declare(flags)
 }
 
@@ -127,7 +127,7 @@ func (cmd *Command) submitAndFollow(ctx context.Context, c *client.Client, argv 
 		return cmdline.Fail(ctx, cmd.status, err)
 	}
 	uploads := upload.NewUploader(ctx, c)
-	archive, err := cmd.packProject(ctx, uploads)
+	archive, err := cmd.packProject(ctx, uploads, argv)
 	if err != nil {
 		return cmdline.Fail(ctx, cmd.status, err)
 	}

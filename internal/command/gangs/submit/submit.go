@@ -73,7 +73,7 @@ func (cmd *Command) Flags(t *terminal.Terminal, flags *flag.FlagSet) {
 	flags.BoolVar(&cmd.detach, "detach", false, "Print the gang IDs and exit as soon as the gangs are accepted.")
 	flags.BoolVar(&cmd.logs, "logs", false, logsUsage)
 	flags.BoolVar(&cmd.asJSON, "json", false, "Print the final status as JSON. With -detach, print the initial status.")
-	flags.StringVar(&cmd.output, "o", "", "Download the output to `PATH` when the gang succeeds. A directory must be new or empty.")
+	flags.StringVar(&cmd.output, "o", "", "Download the output to `PATH` when the gang succeeds. An earlier download is moved aside.")
 }
 
 // Check validates the options and arguments.
@@ -111,6 +111,9 @@ func (cmd *Command) submit(ctx context.Context, t *terminal.Terminal, c *client.
 			return exit.Usage
 		}
 	}
+	if err := f.Uploads.CheckArguments(f.Specs, opts.output); err != nil {
+		return cmdline.Fail(ctx, t, err)
+	}
 	if err := uploads.SendFiles(ctx, f.Uploads.Files); err != nil {
 		return cmdline.Fail(ctx, t, err)
 	}
@@ -147,6 +150,11 @@ func followGangs(ctx context.Context, t *terminal.Terminal, c *client.Client, ac
 func reportOutcome(ctx context.Context, t *terminal.Terminal, f *follow.Follower, ended []client.Gang, opts followOptions) int {
 	if opts.asJSON {
 		t.PrintJSON(client.Gangs{Gangs: ended, Total: len(ended)})
+	}
+	if opts.output != "" {
+		if err := fetch.ClearEarlier(t, ended[opts.finalIndex], opts.output); err != nil {
+			return cmdline.Fail(ctx, t, err)
+		}
 	}
 	for _, g := range ended {
 		if g.State != client.Succeeded {

@@ -13,13 +13,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gangd/gangd/gangd/client"
-	"github.com/gangd/gangd/internal/command/internal/destination"
 	"github.com/gangd/gangd/internal/store/dirtar"
 )
 
-// Publish creates the target from fetched files, and deletes the staging directory. It omits
-// and returns the symbolic links that could lead outside the target.
-func (s *Staging) Publish(ctx context.Context, files []client.CheckpointFile) (omitted []client.CheckpointFile, err error) {
+// Publish builds the checkpoint's tree from fetched files, calls place to move it to the target, and deletes the
+// staging directory. It omits and returns the symbolic links that could lead outside the target.
+func (s *Staging) Publish(ctx context.Context, files []client.CheckpointFile, place func(tree string) error) (omitted []client.CheckpointFile, err error) {
 	var kept []client.CheckpointFile
 	for _, f := range files {
 		f.Target = path.Clean(f.Target)
@@ -45,7 +44,7 @@ func (s *Staging) Publish(ctx context.Context, files []client.CheckpointFile) (o
 			}
 		}
 	}
-	if err := destination.Publish(filepath.Join(s.Path(), treeName), s.target); err != nil {
+	if err := place(filepath.Join(s.Path(), treeName)); err != nil {
 		return nil, err
 	}
 	_ = os.RemoveAll(s.Path()) // the target is complete either way

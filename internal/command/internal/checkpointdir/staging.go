@@ -29,7 +29,7 @@ import (
 )
 
 const (
-	stagingSuffix = destination.StagingPrefix + "partial"
+	stagingSuffix = destination.PartialSuffix
 	partSuffix    = ".part"
 	treeName      = "tree"
 	// maxTransfers is how many files are fetched concurrently.
@@ -38,7 +38,6 @@ const (
 
 // Staging is a download in progress.
 type Staging struct {
-	target                string
 	path                  string
 	root                  *os.Root
 	lock                  *os.File
@@ -49,17 +48,18 @@ type Staging struct {
 // Client.DownloadCheckpointFile.
 type Source func(ctx context.Context, f client.CheckpointFile, local io.ReadWriter) error
 
-// Open starts or continues a download to target, which must be new or empty.
+// Open starts or continues a download to target, which package destination must accept.
 func Open(target string) (_ *Staging, err error) {
-	s := &Staging{target: filepath.Clean(target)}
-	parent, err := destination.StagingDir(s.target)
+	target = filepath.Clean(target)
+	s := new(Staging)
+	parent, err := destination.StagingDir(target)
 	if err != nil {
 		return nil, fmt.Errorf("cannot write to %s: %w", target, err)
 	}
-	s.path = s.target + stagingSuffix
+	s.path = target + stagingSuffix
 	// Stage inside a target that exists. The exception is a staging directory beside the target, left by a download
 	// that started before the target existed: that download is continued.
-	if parent == s.target && !isOwnDirectory(s.path) {
+	if parent == target && !isOwnDirectory(s.path) {
 		s.path = filepath.Join(parent, stagingSuffix)
 	}
 	err = os.Mkdir(s.Path(), 0o700)

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/command/internal/destination"
 )
 
 type files = []client.CheckpointFile
@@ -29,6 +30,13 @@ func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
+	}
+}
+
+func moveTo(target string) func(tree string) error {
+	return func(tree string) error {
+		_, err := destination.Publish(tree, target, "train-1")
+		return err
 	}
 }
 
@@ -90,7 +98,7 @@ func TestPublish_SetsAttributesOfEachEntry(t *testing.T) {
 	}
 	s := open(t, target)
 	fetch(t, s, list)
-	omitted, err := s.Publish(t.Context(), list)
+	omitted, err := s.Publish(t.Context(), list, moveTo(target))
 	must(t, err)
 	for i, mode := range []fs.FileMode{fs.ModeDir | 0o750, 0o500, 0o644, fs.ModeSymlink | 0o777} {
 		info, err := os.Lstat(filepath.Join(target, list[i].Path))
@@ -116,7 +124,7 @@ func TestPublish_RefusesInvalidList(t *testing.T) {
 		target := filepath.Join(t.TempDir(), "new")
 		s := open(t, target)
 		fetch(t, s, list)
-		_, err := s.Publish(t.Context(), list)
+		_, err := s.Publish(t.Context(), list, moveTo(target))
 		if _, missing := os.Lstat(target); err == nil || missing == nil {
 			t.Errorf("%s was published: %v", name, err)
 		}
@@ -129,7 +137,7 @@ func TestPublish_AppliesTheUmask(t *testing.T) {
 	list := files{file("model.pt", "weights")}
 	s := open(t, target)
 	fetch(t, s, list)
-	_, err := s.Publish(t.Context(), list)
+	_, err := s.Publish(t.Context(), list, moveTo(target))
 	must(t, err)
 	info, err := os.Stat(filepath.Join(target, "model.pt"))
 	must(t, err)

@@ -49,8 +49,9 @@ func NewFinder(tokens []string, isTracked func(path string) bool) *Finder {
 	return f
 }
 
-// Examine reports whether the file name in dir is a credential. head is its first HeadBytes.
-func (f *Finder) Examine(dir, name string, head []byte) (Finding, bool) {
+// Examine reports whether the local file at path is a credential. name is its path in the upload, and head is its first
+// HeadBytes.
+func (f *Finder) Examine(path, name string, head []byte) (Finding, bool) {
 	// PowerShell writes UTF-16. Package textfile would also convert line ends, which costs as much as packing the file.
 	text, _, _ := transform.Bytes(unicode.BOMOverride(transform.Nop), head) // it cannot fail
 	kind := kindOf(name, head, text)
@@ -60,8 +61,19 @@ func (f *Finder) Examine(dir, name string, head []byte) (Finding, bool) {
 	if kind == "" {
 		return Finding{}, false
 	}
-	found := Finding{Name: name, Path: filepath.Join(dir, name), Kind: kind}
+	found := Finding{Name: name, Path: path, Kind: kind}
 	return found, !f.isTracked(found.Path)
+}
+
+// ExamineLinked is like Examine, for a file that is reached through a symbolic link. A link can give a credential a
+// harmless name, so the file's own path counts too.
+func (f *Finder) ExamineLinked(path, name string, head []byte) (Finding, bool) {
+	found, ok := f.Examine(path, name, head)
+	if !ok {
+		found, ok = f.Examine(path, path, head)
+		found.Name = name
+	}
+	return found, ok
 }
 
 // Search reads the named files of dir, and returns the credentials among them.
@@ -72,7 +84,7 @@ func (f *Finder) Search(dir string, names []string) ([]Finding, error) {
 		if err != nil {
 			return nil, err
 		}
-		if found, ok := f.Examine(dir, name, head); ok {
+		if found, ok := f.Examine(filepath.Join(dir, name), name, head); ok {
 			findings = append(findings, found)
 		}
 	}

@@ -36,7 +36,7 @@ var (
 
 func isFound(name, content string) bool {
 	finder := NewFinder([]string{"", "any", ownToken}, func(string) bool { return false })
-	_, found := finder.Examine("/project", name, []byte(content))
+	_, found := finder.Examine("/project/"+name, name, []byte(content))
 	return found
 }
 
@@ -48,6 +48,17 @@ func TestExamine_WellKnownNames(t *testing.T) {
 		kubeconfig .databrickscfg .modal.toml terraform.tfstate terraform.tfstate.backup`) {
 		if !isFound(name, "made-up\n") {
 			t.Errorf("%s was not recognized as a credential", name)
+		}
+	}
+}
+
+func TestExamine_LocalSettingsOfDVC(t *testing.T) {
+	for setting, want := range map[string]bool{
+		"secret_access_key = " + madeUpKey: true, "password = made-up-1": true, "connection_string = AccountName=a;AccountKey=b": true,
+		"url = s3://bucket/data": false, "profile = research": false,
+	} {
+		if got := isFound(".dvc/config.local", "['remote \"store\"']\n    "+setting+"\n"); got != want {
+			t.Errorf("%s: found %v, want %v", setting, got, want)
 		}
 	}
 }

@@ -41,6 +41,8 @@ var (
 
 // Patterns for content.
 var (
+	// dvcSecret matches the secret options of DVC's remotes whose values hasSecretSetting would not recognize.
+	dvcSecret    = regexp.MustCompile(`(?m)^\s*(connection_string|account_key|passphrase|secret_access_key|sas_token)\s*=\s*\S`)
 	keyFileStart = regexp.MustCompile(`^` + pemHeader + `\r?\n`)
 	// embeddedKey needs a whole key, so it does not match code that parses keys, or an abridged example.
 	// The backslash is for a key in a JSON string. The shortest key, of Ed25519, has 64 characters.
@@ -75,6 +77,9 @@ func hasCredentialName(name string, text []byte) bool {
 	base := strings.ToLower(path.Base(name))
 	if len(text) == 0 || publicName.MatchString(base) {
 		return false
+	}
+	if strings.HasSuffix("/"+name, "/.dvc/config.local") { // DVC keeps both credentials and harmless settings there
+		return hasSecretSetting(text) || dvcSecret.Match(text)
 	}
 	stem := formatExtension.ReplaceAllString(base, "")
 	return credentialName.MatchString(base) ||

@@ -24,14 +24,15 @@ func TestPublish_ToNewAndEmptyDirectories(t *testing.T) {
 
 			dir, err := StagingDir(path)
 			must(t, err)
-			tree := filepath.Join(dir, StagingPrefix+"tree")
+			tree := StagingName(dir)
 			must(t, os.CopyFS(tree, fstest.MapFS{"runs/model": {}}))
-			must(t, Publish(tree, path))
+			_, err = Publish(tree, path, "train-1")
+			must(t, err)
 
 			_, err = os.Stat(filepath.Join(path, "runs/model"))
 			must(t, err)
-			if entries, _ := os.ReadDir(path); len(entries) != 1 {
-				t.Errorf("the destination contains %v, want only runs", entries)
+			if entries, _ := os.ReadDir(path); len(entries) != 2 || !IsDownload(path) {
+				t.Errorf("the destination contains %v, want only runs and the marker", entries)
 			}
 		})
 	}
@@ -41,7 +42,7 @@ func TestPublish_OverwritesNothing(t *testing.T) {
 	t.Chdir(t.TempDir())
 	must(t, os.CopyFS(".", fstest.MapFS{"tree/model": {}, "full/model": {}}))
 	for _, path := range []string{"full", "full/model"} {
-		if err := Publish("tree", path); !errors.Is(err, ErrOccupied) {
+		if _, err := Publish("tree", path, "train-1"); !errors.Is(err, ErrOccupied) {
 			t.Errorf("%s: got %v, want ErrOccupied", path, err)
 		}
 	}

@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"strconv"
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/command/internal/checkpointdir"
+	"github.com/gangd/gangd/internal/command/internal/destination"
 	"github.com/gangd/gangd/internal/command/internal/display"
 	"github.com/gangd/gangd/internal/command/internal/lookup"
 	"github.com/gangd/gangd/internal/command/internal/terminal"
@@ -28,18 +28,20 @@ func (d *Downloader) CheckpointByID(ctx context.Context, c *client.Client, prefi
 		return err
 	}
 	if found.Array != nil {
-		return d.writeArrayCheckpoints(ctx, c, *found.Array, path)
+		return d.target(found.Array.ID, path).assemble(func(whole target) error {
+			return d.writeArrayCheckpoints(ctx, c, *found.Array, whole)
+		})
 	}
 	id, err := found.GangID()
 	if err != nil {
 		return err
 	}
-	return d.writeCheckpoint(ctx, c, client.Gang{ID: id}, path)
+	return d.writeCheckpoint(ctx, c, client.Gang{ID: id}, d.target(id, path))
 }
 
 // writeCheckpoint downloads a gang's checkpoint, and prints which one it was.
-func (d *Downloader) writeCheckpoint(ctx context.Context, c *client.Client, g client.Gang, path string) error {
-	saved, err := downloadCheckpoint(ctx, d.Terminal, c, g, path)
+func (d *Downloader) writeCheckpoint(ctx context.Context, c *client.Client, g client.Gang, to target) error {
+	saved, err := downloadCheckpoint(ctx, d.Terminal, c, g, to)
 	if err != nil {
 		return err
 	}
@@ -49,18 +51,20 @@ func (d *Downloader) writeCheckpoint(ctx context.Context, c *client.Client, g cl
 	} else if saved.Evidence != "" {
 		which += " (" + display.Clean(saved.Evidence) + ")"
 	}
-	fmt.Fprintf(d.Terminal.Out, "Wrote %s of %s, saved %s, to %s\n", which, cmp.Or(saved.FromGang, g.ID), d.Terminal.PastTime(saved.At), path)
+	fmt.Fprintf(d.Terminal.Out, "Wrote %s of %s, saved %s, to %s\n", which, cmp.Or(saved.FromGang, g.ID), d.Terminal.PastTime(saved.At), to.path)
 	return nil
 }
 
 // writeArrayCheckpoints writes the checkpoint of each element that has one to dir/INDEX.
-func (d *Downloader) writeArrayCheckpoints(ctx context.Context, c *client.Client, a client.Array, dir string) error {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+func (d *Downloader) writeArrayCheckpoints(ctx context.Context, c *client.Client, a client.Array, dir target) error {
+	if err := os.MkdirAll(dir.local(), 0o755); err != nil {
 		return err
 	}
 	var lacking []int
 	for _, g := range a.Gangs {
-		err := d.writeCheckpoint(ctx, c, g, filepath.Join(dir, strconv.Itoa(g.Array.Index)))
+		to := dir.part(strconv.Itoa(g.Array.Index))
+		_ = os.Rename(to.path+destination.PartialSuffix, to.staged+destination.PartialSuffix) // continues an interrupted download
+		err := d.writeCheckpoint(ctx, c, g, to)
 		if client.ErrorCode(err) == client.CodeNoArtifact {
 			lacking = append(lacking, g.Array.Index)
 		} else if err != nil {
@@ -68,14 +72,14 @@ func (d *Downloader) writeArrayCheckpoints(ctx context.Context, c *client.Client
 		}
 	}
 	if len(lacking) > 0 {
-		return fmt.Errorf("%s is incomplete: index %s of %s has no checkpoint to download", dir, display.Ranges(lacking), a.ID)
+		return fmt.Errorf("%s is incomplete: index %s of %s has no checkpoint to download", dir.path, display.Ranges(lacking), a.ID)
 	}
 	return nil
 }
 
-// downloadCheckpoint fills path with a gang's newest checkpoint, which after a success is the
+// downloadCheckpoint writes a gang's newest checkpoint, which after a success is the
 // final one. It returns the checkpoint that it wrote. Its warnings go to standard error.
-func downloadCheckpoint(ctx context.Context, t *terminal.Terminal, c *client.Client, g client.Gang, path string) (client.SavedCheckpoint, error) {
+func downloadCheckpoint(ctx context.Context, t *terminal.Terminal, c *client.Client, g client.Gang, to target) (client.SavedCheckpoint, error) {
 	if !g.State.Terminal() || g.UploadingCheckpoint != nil {
 		if err := AwaitLastSave(ctx, t, c, g.ID); err != nil {
 			return client.SavedCheckpoint{}, err
@@ -85,7 +89,7 @@ func downloadCheckpoint(ctx context.Context, t *terminal.Terminal, c *client.Cli
 	if err != nil {
 		return client.SavedCheckpoint{}, err
 	}
-	staging, err := checkpointdir.Open(path)
+	staging, err := checkpointdir.Open(to.local())
 	if err != nil {
 		return client.SavedCheckpoint{}, err
 	}
@@ -93,10 +97,14 @@ func downloadCheckpoint(ctx context.Context, t *terminal.Terminal, c *client.Cli
 	var omitted []client.CheckpointFile
 	list, err = fetchNewest(ctx, t, c, g.ID, list, staging)
 	if err == nil {
-		omitted, err = staging.Publish(ctx, list.Files)
+		omitted, err = staging.Publish(ctx, list.Files, to.place)
 	}
 	if err != nil {
-		fmt.Fprintf(t.Err, "%s was not written. To continue: gangd download -checkpoint %s %s. To give up, delete %s.\n", path, g.ID, path, staging.Path())
+		partial := staging.Path()
+		if to.staged != "" { // it is published with the other parts
+			partial = to.path + destination.PartialSuffix
+		}
+		fmt.Fprintf(t.Err, "%s was not written. To continue: gangd download -checkpoint %s %s. To give up, delete %s.\n", to.path, g.ID, to.path, partial)
 		return client.SavedCheckpoint{}, err
 	}
 	for _, link := range omitted {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -36,7 +37,7 @@ func (d *Downloader) ByID(ctx context.Context, c *client.Client, prefix, path st
 	} else if found.Array != nil {
 		return d.Array(ctx, c, *found.Array, path)
 	} else if found.Video != nil {
-		err := downloadVideo(ctx, c, *found.Video, path)
+		err := downloadVideo(ctx, c, *found.Video, d.target(found.Video.ID, path))
 		return d.report(found.Video.ID, path, err)
 	}
 	id, err := found.GangID()
@@ -60,11 +61,22 @@ func (d *Downloader) ByID(ctx context.Context, c *client.Client, prefix, path st
 		}
 		return fmt.Errorf("%s is %s and has no output yet%s", id, g.State, hint)
 	}
-	writeErr := d.writePartial(ctx, c, g, path)
+	writeErr := d.writePartial(ctx, c, g, d.target(id, path))
 	if err := d.report(id, path, writeErr); err != nil || d.AcceptPartial || d.Attempt != 0 {
 		return err
 	}
 	return fmt.Errorf("the output is partial, so the exit code is 1. The files are in %s, and need no second download; -partial changes only the exit code", path)
+}
+
+func (d *Downloader) target(id, path string) target {
+	return target{terminal: d.Terminal, id: id, path: path}
+}
+
+func downloadVideo(ctx context.Context, c *client.Client, v client.Video, to target) error {
+	if v.Status != client.VideoCompleted {
+		return fmt.Errorf("%s has no file; its stage is %s", v.ID, view.VideoOutcome(v))
+	}
+	return to.writeFile(func(w io.Writer) error { return c.DownloadVideo(ctx, v.ID, client.VariantVideo, w) })
 }
 
 // report prints which gang's output is in path, unless err means that nothing was written. It returns err.
@@ -101,7 +113,7 @@ func (d *Downloader) awaitEnd(ctx context.Context, c *client.Client, g client.Ga
 // writeResult writes the output of a gang that has succeeded.
 func (d *Downloader) writeResult(ctx context.Context, c *client.Client, g client.Gang, path string) error {
 	view.WarnAboutOutput(d.Terminal, g, view.OutputNotes(g))
-	err := downloadOutput(ctx, d.Terminal, c, g, d.Attempt, path)
+	err := downloadOutput(ctx, d.Terminal, c, g, d.Attempt, d.target(g.ID, path))
 	if errors.Is(err, errNoOutput) {
 		return noOutputError(d.Terminal, g, path)
 	}
@@ -109,34 +121,39 @@ func (d *Downloader) writeResult(ctx context.Context, c *client.Client, g client
 }
 
 // writePartial writes the output of attempts that did not succeed.
-func (d *Downloader) writePartial(ctx context.Context, c *client.Client, g client.Gang, path string) error {
+func (d *Downloader) writePartial(ctx context.Context, c *client.Client, g client.Gang, to target) error {
 	if g.OutputWarning != "" {
 		view.WarnAboutOutput(d.Terminal, g, []string{g.OutputWarning})
 	}
-	return downloadOutput(ctx, d.Terminal, c, g, d.Attempt, path)
+	return downloadOutput(ctx, d.Terminal, c, g, d.Attempt, to)
 }
 
 // Array writes the output of each element that has ended to dir/INDEX or dir/INDEX.partial.
 func (d *Downloader) Array(ctx context.Context, c *client.Client, a client.Array, dir string) error {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	err := d.target(a.ID, dir).assemble(func(whole target) error { return d.writeElements(ctx, c, a, whole) })
+	return d.report(a.ID, dir, err)
+}
+
+func (d *Downloader) writeElements(ctx context.Context, c *client.Client, a client.Array, dir target) error {
+	if err := os.MkdirAll(dir.local(), 0o755); err != nil {
 		return err
 	}
 	ended := true
 	var withoutOutput []client.Gang
 	var incomplete error
 	for _, g := range a.Gangs {
-		path := filepath.Join(dir, strconv.Itoa(g.Array.Index))
+		name := strconv.Itoa(g.Array.Index)
 		g, err := d.awaitEnd(ctx, c, g)
 		switch {
 		case err != nil:
 		case g.State == client.Succeeded:
 			if hasSingleFile(g) {
-				path += filepath.Ext(g.Artifact.Key)
+				name += filepath.Ext(g.Artifact.Key)
 			}
 			view.WarnAboutOutput(d.Terminal, g, view.OutputNotes(g))
-			err = downloadOutput(ctx, d.Terminal, c, g, 0, path)
+			err = downloadOutput(ctx, d.Terminal, c, g, 0, dir.part(name))
 		case g.State.Terminal() && g.Attempt > 0:
-			err = d.writePartial(ctx, c, g, path+".partial")
+			err = d.writePartial(ctx, c, g, dir.part(name+".partial"))
 		}
 		switch {
 		case errors.Is(err, errIncomplete):
@@ -149,9 +166,9 @@ func (d *Downloader) Array(ctx context.Context, c *client.Client, a client.Array
 		ended = ended && g.State.Terminal()
 	}
 	if a.State != client.Succeeded && !(d.AcceptPartial && ended) {
-		return fmt.Errorf("%s is incomplete: %s has %s", dir, a.ID, view.CountsText(a))
+		return fmt.Errorf("%s is incomplete: %s has %s", dir.path, a.ID, view.CountsText(a))
 	}
-	return d.report(a.ID, dir, cmp.Or(incomplete, d.elementsWithoutOutput(a, withoutOutput, dir)))
+	return cmp.Or(incomplete, d.elementsWithoutOutput(a, withoutOutput, dir.path))
 }
 
 // elementsWithoutOutput returns an error if any elements of an array have succeeded without output.

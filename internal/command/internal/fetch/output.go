@@ -25,12 +25,12 @@ var (
 	errIncomplete = errors.New("the program wrote files that could not be stored")
 )
 
-// downloadOutput writes to path what a gang wrote in one attempt or, for 0, in all.
+// downloadOutput writes what a gang wrote in one attempt or, for 0, in all.
 // The error wraps errNoOutput if there is nothing, and errIncomplete if a success lacks a regular file.
-func downloadOutput(ctx context.Context, t *terminal.Terminal, c *client.Client, g client.Gang, attempt int, path string) error {
+func downloadOutput(ctx context.Context, t *terminal.Terminal, c *client.Client, g client.Gang, attempt int, to target) error {
 	succeeded := g.State == client.Succeeded && (attempt == 0 || attempt == g.Attempt)
 	if succeeded && hasSingleFile(g) {
-		return writeAtomically(path, func(w io.Writer) error { return c.DownloadArtifact(ctx, g, w) })
+		return to.writeFile(func(w io.Writer) error { return c.DownloadArtifact(ctx, g, w) })
 	}
 	listing, err := awaitUploads(ctx, t, c, g.ID, attempt)
 	if err != nil {
@@ -42,7 +42,7 @@ func downloadOutput(ctx context.Context, t *terminal.Terminal, c *client.Client,
 	// The checkpoint directory of an earlier attempt does not count as a result on its own.
 	isResult := func(p client.OutputPart) bool { return !succeeded || !p.Checkpoint || p.Attempt == g.Attempt }
 	if slices.ContainsFunc(listing.Parts, isResult) {
-		err = writeDirectory(path, func(dir *os.Root) error { return mergeParts(ctx, c, g.ID, listing.Parts, dir) })
+		err = to.writeDirectory(func(dir *os.Root) error { return mergeParts(ctx, c, g.ID, listing.Parts, dir) })
 	} else if !succeeded || !listing.Incomplete {
 		return fmt.Errorf("%s (%s): %w%s", g.ID, g.State, errNoOutput, checkpointHint(g))
 	}
@@ -50,9 +50,9 @@ func downloadOutput(ctx context.Context, t *terminal.Terminal, c *client.Client,
 	case err != nil:
 		return err
 	case !succeeded:
-		describePartial(t, g, listing, path)
+		describePartial(t, g, listing, to.path)
 	case listing.Incomplete:
-		return fmt.Errorf("%s is incomplete: %w", path, errIncomplete)
+		return fmt.Errorf("%s is incomplete: %w", to.path, errIncomplete)
 	}
 	return nil
 }

@@ -20,29 +20,36 @@ import (
 // final checkpoint to a subdirectory. Without output, it writes the checkpoint to path itself. It returns the path and
 // a remark, for use in a message.
 func SubmitResult(ctx context.Context, t *terminal.Terminal, c *client.Client, g client.Gang, path string) (written string, err error) {
-	err = downloadOutput(ctx, t, c, g, 0, path)
-	switch {
-	case (err == nil || errors.Is(err, errIncomplete)) && g.HasFinalCheckpoint(t.Now()):
-		return path + " (a directory, with the final checkpoint)", cmp.Or(addFinalCheckpoint(ctx, t, c, g, path), err)
-	case !errors.Is(err, errNoOutput):
+	to := resultTarget(t, g, path)
+	if !g.HasFinalCheckpoint(t.Now()) || hasSingleFile(g) {
+		err := downloadOutput(ctx, t, c, g, 0, to)
+		if errors.Is(err, errNoOutput) {
+			return "", noOutputError(t, g, path)
+		}
 		return path + typeMismatchNote(path, g.Artifact), err
-	case g.FinalCheckpoint == nil:
-		return "", noOutputError(t, g, path)
 	}
-	_, err = downloadCheckpoint(ctx, t, c, g, path)
-	return path + " (the final checkpoint)", err
+	written = path + " (a directory, with the final checkpoint)"
+	err = to.assemble(func(whole target) error {
+		err := downloadOutput(ctx, t, c, g, 0, whole)
+		if err == nil || errors.Is(err, errIncomplete) {
+			return cmp.Or(addFinalCheckpoint(ctx, t, c, g, whole), err)
+		}
+		return err
+	})
+	if errors.Is(err, errNoOutput) {
+		written = path + " (the final checkpoint)"
+		_, err = downloadCheckpoint(ctx, t, c, g, to)
+	}
+	return written, err
 }
 
-// addFinalCheckpoint writes a gang's final checkpoint beside its output in dir.
-func addFinalCheckpoint(ctx context.Context, t *terminal.Terminal, c *client.Client, g client.Gang, dir string) error {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return err
+// addFinalCheckpoint writes a gang's final checkpoint beside its output in dir, which is being assembled.
+func addFinalCheckpoint(ctx context.Context, t *terminal.Terminal, c *client.Client, g client.Gang, dir target) error {
+	to := dir.part(gang.CheckpointFolder)
+	if _, err := os.Lstat(to.local()); err == nil { // the output has that name too
+		to = dir.part(gang.CheckpointFolder + ".final")
 	}
-	path := filepath.Join(dir, gang.CheckpointFolder)
-	if _, err := os.Lstat(path); err == nil { // the output has that name too
-		path += ".final"
-	}
-	_, err := downloadCheckpoint(ctx, t, c, g, path)
+	_, err := downloadCheckpoint(ctx, t, c, g, to)
 	return err
 }
 

@@ -34,7 +34,7 @@ func (w *workspace) submit(t *testing.T) Archive {
 }
 
 func TestCache_AnUnchangedProjectIsExaminedButNotPacked(t *testing.T) {
-	w := newWorkspace(t, `echo made-up >.env; printf 'true\r\n' >a.sh; ln -s /mnt/data link`)
+	w := newWorkspace(t, `echo made-up >.env; printf 'true\r\n' >a.sh; ln -s ../gone link`)
 	w.submit(t)
 	warnings := 0
 	w.options.Warn = func(string, ...any) { warnings++ }

@@ -9,11 +9,11 @@ import (
 
 // listDirs adds a repository's directories that are not ignored. git lists only files, so this walks the
 // tree one level at a time, and never enters an ignored directory.
-func (t *tree) listDirs(ctx context.Context, repo repository, dir string) error {
+func (t *tree) listDirs(ctx context.Context, repo repository, dir location) error {
 	for level := []string{"."}; len(level) > 0; {
 		var children []string
 		for _, name := range level {
-			t.dirs = append(t.dirs, filepath.Join(dir, name))
+			t.dirs = append(t.dirs, dir.join(name).name)
 			found, err := subdirectories(repo.dir, name)
 			if err != nil {
 				return err
@@ -24,7 +24,7 @@ func (t *tree) listDirs(ctx context.Context, repo repository, dir string) error 
 		if err != nil {
 			return err
 		}
-		level = slices.DeleteFunc(children, func(name string) bool { return ignored[name] })
+		level = slices.DeleteFunc(children, func(name string) bool { return ignored[name] || t.isLeftOut(dir, name+"/") })
 	}
 	return nil
 }
@@ -42,15 +42,15 @@ func subdirectories(root, dir string) ([]string, error) {
 	return names, err
 }
 
-// keepEmptyDirs drops the directories that the path of a file implies.
+// keepEmptyDirs fills hasFiles, and drops the directories that the path of a file implies.
 func (t *tree) keepEmptyDirs() {
-	implied := map[string]bool{".": true}
+	t.hasFiles = map[string]bool{".": true}
 	for _, f := range t.files {
-		for dir := filepath.Dir(f.name); !implied[dir]; dir = filepath.Dir(dir) {
-			implied[dir] = true
+		for name := f.name; !t.hasFiles[name]; name = filepath.Dir(name) {
+			t.hasFiles[name] = true
 		}
 	}
-	t.dirs = slices.DeleteFunc(t.dirs, func(dir string) bool { return implied[dir] })
+	t.dirs = slices.DeleteFunc(t.dirs, func(dir string) bool { return t.hasFiles[dir] })
 	slices.Sort(t.dirs)
 	t.dirs = slices.Compact(t.dirs) // an included directory may have been listed already
 }

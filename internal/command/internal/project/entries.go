@@ -7,7 +7,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 
@@ -16,7 +15,6 @@ import (
 
 // findings holds the problems in some entries that must be reported to the user.
 type findings struct {
-	warnings    []string
 	crlfScripts []string // scripts with Windows line endings
 	credentials []credential.Finding
 }
@@ -52,9 +50,9 @@ func (t *tree) writeEntries(ctx context.Context, s segment, to io.Writer, before
 
 func (w *entryWriter) write(ctx context.Context, f file) error {
 	if !f.Mode().IsRegular() {
-		return w.writeLink(f.name)
+		return w.archive.WriteHeader(&tar.Header{Typeflag: tar.TypeSymlink, Name: f.name, Linkname: f.linkText})
 	}
-	content, err := os.OpenFile(filepath.Join(w.tree.root, f.name), os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	content, err := os.OpenFile(f.path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return err
 	}
@@ -105,7 +103,11 @@ func (w *entryWriter) examine(f file, head []byte) {
 	if f.explicit {
 		return
 	}
-	if found, ok := w.tree.Finder.Examine(w.tree.root, f.name, head); ok {
+	examine := w.tree.Finder.Examine
+	if f.path != filepath.Join(w.tree.root, f.name) {
+		examine = w.tree.Finder.ExamineLinked
+	}
+	if found, ok := examine(f.path, f.name, head); ok {
 		w.credentials = append(w.credentials, found)
 	}
 }
@@ -115,25 +117,4 @@ func (w *entryWriter) examine(f file, head []byte) {
 func isCRLFScript(head []byte, info os.FileInfo) bool {
 	line, _, _ := strings.Cut(string(head[:min(len(head), 256)]), "\n")
 	return strings.HasSuffix(line, "\r") && (filepath.Ext(info.Name()) == ".sh" || info.Mode()&0o111 != 0 && strings.HasPrefix(line, "#!"))
-}
-
-// writeLink keeps a link's target, except that an absolute path into the project becomes relative.
-func (w *entryWriter) writeLink(name string) error {
-	t := w.tree
-	local := filepath.Join(t.root, name)
-	target, err := os.Readlink(local)
-	if err != nil {
-		return err
-	}
-	resolved, _ := filepath.EvalSymlinks(local) // empty if the link dangles
-	within, inside := strings.CutPrefix(resolved+"/", t.root+"/")
-	if inside && (filepath.IsAbs(target) || !filepath.IsLocal(filepath.Join(filepath.Dir(name), target))) {
-		target, _ = filepath.Rel(filepath.Dir(local), resolved) // both are absolute
-	}
-	exact := strings.TrimSuffix(within, "/")
-	hasFile := slices.ContainsFunc(t.files, func(f file) bool { return f.name == exact || strings.HasPrefix(f.name, within) })
-	if !inside || !hasFile && !slices.Contains(t.dirs, exact) {
-		w.warnings = append(w.warnings, fmt.Sprintf("%q links to %q, which is not uploaded", name, target))
-	}
-	return w.archive.WriteHeader(&tar.Header{Typeflag: tar.TypeSymlink, Name: name, Linkname: target})
 }

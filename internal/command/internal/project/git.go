@@ -18,20 +18,26 @@ var repositoryVariable = regexp.MustCompile(`^GIT_(DIR|WORK_TREE|INDEX_FILE|COMM
 // repository applies git's ignore rules to a directory.
 type repository struct {
 	dir string
-	// tempRepo is an empty temporary repository. It is used if dir is not in a repository, because git applies ignore
-	// files only inside one.
-	tempRepo string
+	// gitDir and workTree are set if they are not those that git would find from dir.
+	gitDir, workTree string
+	// temp is a temporary directory, or "".
+	temp string
 }
 
 func openRepository(ctx context.Context, dir string) (repository, error) {
-	if inRepository(dir) {
+	if repositoryRoot(dir) != "" {
 		return repository{dir: dir}, nil
 	}
+	return openAlone(ctx, dir)
+}
+
+// openAlone makes dir the work tree of an empty temporary repository, because git applies ignore files only inside one.
+func openAlone(ctx context.Context, dir string) (repository, error) {
 	empty, err := os.MkdirTemp("", "gangd-git-")
 	if err != nil {
 		return repository{}, err
 	}
-	r := repository{dir: dir, tempRepo: empty}
+	r := repository{dir: dir, gitDir: filepath.Join(empty, ".git"), workTree: dir, temp: empty}
 	if _, err := git(ctx, empty, "", "init", "--quiet", "--template="); err != nil {
 		r.close()
 		return repository{}, err
@@ -39,12 +45,57 @@ func openRepository(ctx context.Context, dir string) (repository, error) {
 	return r, nil
 }
 
-func (r repository) close() { _ = os.RemoveAll(r.tempRepo) }
+// openLinkedDirectory is like openRepository, for the target of a link. If the target's repository ignores all of it,
+// only the rules inside the target apply.
+func openLinkedDirectory(ctx context.Context, dir string) (repository, error) {
+	root := repositoryRoot(dir)
+	if root == "" {
+		return openAlone(ctx, dir)
+	}
+	name, _ := below(root, dir)
+	ignored, err := repository{dir: root}.ignored(ctx, []string{name})
+	if ignored[name] && name != "." {
+		return openAlone(ctx, dir)
+	}
+	return repository{dir: dir}, err
+}
+
+// openShadow returns a repository that stands for the directory top, and has the ignore rules of its subdirectory sub.
+// git refuses names that lead through a link, so the work tree is a temporary one that holds only those rules.
+func openShadow(ctx context.Context, top, sub string) (repository, error) {
+	r, err := openAlone(ctx, top)
+	if err != nil {
+		return repository{}, err
+	}
+	root := top
+	if found := repositoryRoot(top); found != "" {
+		root = found
+		r.gitDir = filepath.Join(root, ".git")
+	}
+	prefix, _ := below(root, top)
+	r.workTree = filepath.Join(r.temp, "tree")
+	r.dir = filepath.Join(r.workTree, prefix)
+	err = os.MkdirAll(filepath.Join(r.dir, sub), 0o700)
+	for dir := filepath.Join(prefix, sub); err == nil; dir = filepath.Dir(dir) {
+		if rules, readErr := os.ReadFile(filepath.Join(root, dir, ".gitignore")); readErr == nil {
+			err = os.WriteFile(filepath.Join(r.workTree, dir, ".gitignore"), rules, 0o600)
+		}
+		if dir == "." {
+			break
+		}
+	}
+	if err != nil {
+		r.close()
+	}
+	return r, err
+}
+
+func (r repository) close() { _ = os.RemoveAll(r.temp) }
 
 // runForNames runs a command whose input and output are names that end in NUL.
 func (r repository) runForNames(ctx context.Context, input string, args ...string) ([]string, error) {
-	if r.tempRepo != "" {
-		args = append([]string{"--git-dir", filepath.Join(r.tempRepo, ".git"), "--work-tree", "."}, args...)
+	if r.gitDir != "" {
+		args = append([]string{"--git-dir", r.gitDir, "--work-tree", r.workTree}, args...)
 	}
 	out, err := git(ctx, r.dir, input, args...)
 	return strings.FieldsFunc(out, func(r rune) bool { return r == 0 }), err
@@ -79,8 +130,15 @@ func isRepository(dir string) bool {
 	return err == nil
 }
 
-func inRepository(dir string) bool {
-	return isRepository(dir) || dir != filepath.Dir(dir) && inRepository(filepath.Dir(dir))
+// repositoryRoot returns the top of the repository that contains dir, or "".
+func repositoryRoot(dir string) string {
+	for !isRepository(dir) {
+		if dir == filepath.Dir(dir) {
+			return ""
+		}
+		dir = filepath.Dir(dir)
+	}
+	return dir
 }
 
 // git runs a git command. It also fails on a warning, because git only warns about an unreadable directory or ignore

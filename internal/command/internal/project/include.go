@@ -6,63 +6,57 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 
 	"github.com/gangd/gangd/internal/command/internal/credential"
+	"github.com/gangd/gangd/internal/command/internal/destination"
 )
 
 // include adds files and directories, whether or not git ignores them.
 func (t *tree) include(paths []string) error {
-	if len(paths) == 0 {
-		return nil
-	}
-	files := make(map[string]file)
-	for _, f := range t.files {
-		files[f.name] = f
-	}
-	add := func(f file) {
-		if !files[f.name].explicit {
-			files[f.name] = f
-		}
-	}
 	for _, path := range paths {
-		if err := t.includePath(path, add); err != nil {
+		if err := t.includePath(path); err != nil {
 			return fmt.Errorf("cannot include %q: %w", path, err)
 		}
 	}
-	t.files = t.files[:0]
-	for _, f := range files {
-		t.files = append(t.files, f)
-	}
-	slices.SortFunc(t.files, func(a, b file) int { return strings.Compare(a.name, b.name) })
+	t.sortFiles()
 	return nil
 }
 
-func (t *tree) includePath(path string, add func(file)) error {
+func (t *tree) includePath(path string) error {
 	name, err := t.nameOf(path)
 	if err != nil {
 		return err
 	}
 	local := filepath.Join(t.root, name)
-	info, err := os.Stat(local) // a link to a file stands for its content
+	target, err := filepath.EvalSymlinks(local)
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("the project's directory %s has no such file", t.root)
 	}
 	if err != nil {
 		return err
 	}
-	if _, err := t.lstat(name); err != nil {
-		return errors.New("one of its directories is a symbolic link")
-	}
+	info, err := os.Stat(target)
 	switch {
-	case info.Mode().IsRegular():
-		add(file{FileInfo: info, name: name, explicit: true})
+	case err != nil:
+		return err
+	case info.Mode().IsRegular(): // a link to a file stands for its content
+		t.files = append(t.files, file{FileInfo: info, location: location{path: target, name: name}, explicit: true})
 		return nil
-	case info.IsDir():
-		return t.includeDir(name, add)
+	case !info.IsDir():
+		return errors.New("it is not a regular file or a directory")
 	}
-	return errors.New("it is not a regular file or a directory")
+	link, err := os.Lstat(local)
+	if err != nil {
+		return err
+	}
+	if link.IsDir() {
+		return t.includeDir(location{path: target, name: name})
+	}
+	t.files = append(t.files, file{FileInfo: link, location: location{path: local, name: name}, explicit: true})
+	if targetName, isInside := below(t.root, target); isInside {
+		return t.includeDir(location{path: target, name: targetName})
+	}
+	return nil
 }
 
 // nameOf returns a path relative to the root.
@@ -82,27 +76,27 @@ func (t *tree) nameOf(path string) (string, error) {
 
 // includeDir adds everything below dir. A user who includes a dataset has not agreed to upload a key that lies in it.
 // The files therefore count as explicit only if dir itself is a directory of credentials.
-func (t *tree) includeDir(dir string, add func(file)) error {
-	explicit := credential.IsInPrivateDir(dir)
-	return filepath.WalkDir(filepath.Join(t.root, dir), func(local string, entry fs.DirEntry, err error) error {
+func (t *tree) includeDir(dir location) error {
+	explicit := credential.IsInPrivateDir(dir.name)
+	return filepath.WalkDir(dir.path, func(local string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
-		name, _ := filepath.Rel(t.root, local) // both are absolute
-		isMetadata := entry.Name() == ".git" && name != dir
+		relative, _ := filepath.Rel(dir.path, local) // both are absolute
+		isMetadata := relative != "." && (entry.Name() == ".git" || destination.IsBookkeeping(entry.Name()))
 		switch {
 		case isMetadata && entry.IsDir():
 			return fs.SkipDir
 		case isMetadata:
 			return nil
 		case entry.IsDir():
-			t.dirs = append(t.dirs, name)
+			t.dirs = append(t.dirs, dir.join(relative).name)
 		case entry.Type().IsRegular() || entry.Type() == fs.ModeSymlink:
 			info, err := entry.Info()
 			if err != nil {
 				return err
 			}
-			add(file{FileInfo: info, name: name, explicit: explicit})
+			t.files = append(t.files, file{FileInfo: info, location: dir.join(relative), included: true, explicit: explicit})
 		}
 		return nil
 	})

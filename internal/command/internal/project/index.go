@@ -11,7 +11,7 @@ import (
 type Index struct {
 	ctx   context.Context
 	mu    sync.Mutex
-	names map[string][]string // keyed by directory
+	names map[string][]string // sorted, and keyed by directory
 }
 
 // NewIndex returns an Index whose commands end with ctx.
@@ -26,6 +26,8 @@ func (i *Index) Tracks(path string) bool {
 	dir := filepath.Dir(path)
 	if _, known := i.names[dir]; !known {
 		i.names[dir], _ = repository{dir: dir}.runForNames(i.ctx, "", "ls-files", "-z", "--cached")
+		slices.Sort(i.names[dir])
 	}
-	return slices.Contains(i.names[dir], filepath.Base(path))
+	_, found := slices.BinarySearch(i.names[dir], filepath.Base(path))
+	return found
 }

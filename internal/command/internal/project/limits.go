@@ -15,9 +15,12 @@ import (
 const maxEntriesShown = 5
 
 func (t *tree) checkLimits() error {
-	const advice = "List data and packages in .gitignore (if tracked, also git rm -r --cached them), and put them on a host volume or in an image"
+	advice := "List data and packages in .gitignore (if tracked, also git rm -r --cached them), and put them on a host volume or in an image"
+	if len(t.followed) > 0 {
+		advice += fmt.Sprintf(".\nThe targets of these links count too: %s. A link to an absolute path on storage that the nodes mount does not", shortList(t.followed))
+	}
 	switch {
-	case len(t.files) == 0:
+	case len(t.files) == 0 && len(t.downloads) == 0:
 		return fmt.Errorf("%s is empty, or git ignores all of its files", t.root)
 	case len(t.files) > gang.MaxProjectFiles:
 		entries := t.heaviest(func(file) int64 { return 1 }, countText)

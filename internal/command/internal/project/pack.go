@@ -29,6 +29,7 @@ type Archive struct {
 	// Credentials lists the untracked credentials in Parts that were not included explicitly.
 	Credentials []credential.Finding
 
+	tree   *tree
 	spools []*spool
 }
 
@@ -47,6 +48,14 @@ func (a Archive) IDs() []string {
 		ids = append(ids, part.ID)
 	}
 	return ids
+}
+
+// Notes returns lines that tell the user what the project needs, or might need, but the archive lacks.
+func (a Archive) Notes() []string {
+	if a.tree == nil {
+		return nil
+	}
+	return slices.DeleteFunc([]string{a.tree.downloadsNote(), a.tree.sharedLinksNote()}, func(note string) bool { return note == "" })
 }
 
 // Close frees the disk space of the parts' content.
@@ -72,11 +81,14 @@ type packedSegment struct {
 	spool  *spool // nil if the cluster has all parts
 }
 
-// Pack lists and packs dir.
+// Pack lists and packs dir. The archive has no parts if dir holds only downloads.
 func Pack(ctx context.Context, dir string, o Options) (Archive, error) {
 	t, err := newTree(ctx, dir, o)
 	if err != nil {
 		return Archive{}, err
+	}
+	if len(t.files) == 0 {
+		return Archive{tree: t}, nil
 	}
 	known := loadCache(o.CacheDir, t.root)
 	segments := t.segments()
@@ -95,6 +107,7 @@ func Pack(ctx context.Context, dir string, o Options) (Archive, error) {
 		archive.Close()
 		return Archive{}, err
 	}
+	archive.tree = t
 	t.warnAbout(packed)
 	_ = saveCache(o.CacheDir, t.root, packed) // without it, the next run is only slower
 	return archive, nil
@@ -178,9 +191,6 @@ func (t *tree) warnAbout(packed []packedSegment) {
 	var crlf []string
 	for _, s := range packed {
 		crlf = append(crlf, s.crlfScripts...)
-		for _, warning := range s.warnings {
-			t.Warn("%s", warning)
-		}
 	}
 	if len(crlf) > 0 {
 		t.Warn("CRLF line endings break shell scripts and #! lines: run dos2unix on %q (%d in all)", crlf[:min(len(crlf), 5)], len(crlf))

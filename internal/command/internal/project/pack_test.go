@@ -35,7 +35,7 @@ func runShell(t *testing.T, script string, stdin []byte) (dir, out string) {
 }
 
 func testOptions(t *testing.T, warn func(string, ...any), include ...string) Options {
-	return Options{Include: include, Finder: credential.NewFinder(nil, NewIndex(t.Context()).Tracks), Warn: warn, Stored: func(string) bool { return false }}
+	return Options{Include: include, IncludeName: "-include", Getenv: os.Getenv, Finder: credential.NewFinder(nil, NewIndex(t.Context()).Tracks), Warn: warn, Stored: func(string) bool { return false }}
 }
 
 // fakeCluster holds uploads, keyed by ID.
@@ -58,6 +58,14 @@ func (c fakeCluster) upload(t *testing.T, a Archive) (whole []byte) {
 		whole = append(whole, c[part.ID]...)
 	}
 	return whole
+}
+
+// unpackedNames unpacks an archive with tar, and lists its files, links (NAME>TARGET) and empty directories.
+func unpackedNames(t *testing.T, archive Archive) string {
+	t.Helper()
+	const list = `find . -type d -empty -printf '%P/\0' -o -type d -o -type l -printf '%P>%l\0' -o -perm -100 -printf '%P*\0' -o -printf '%P\0'`
+	_, names := runShell(t, "tar xzm; "+list+` | sort -z | tr '\0' ' '`, fakeCluster{}.upload(t, archive))
+	return strings.TrimSuffix(names, " ")
 }
 
 func TestPack_Content(t *testing.T) {
@@ -86,7 +94,6 @@ func TestPack_Content(t *testing.T) {
 		"CRLF for a shell":                    {script: `printf 'true\r\n' >a.sh`, want: "a.sh", warning: "CRLF"},
 		"CRLF module":                         {script: `printf '#!/usr/bin/python\r\n' >a.py`, want: "a.py"},
 		"links":                               {script: "mkdir d; touch a; ln -s $PWD/a d/b; ln -s d e", want: "a d/b>../a e>d"},
-		"link to outside":                     {script: "ln -s /mnt/data d", want: "d>/mnt/data", warning: `"d" links`},
 		"names":                               {script: `touch -- -a '[b] "c"' $'d\ne' é $'\xff'`, want: "-a [b] \"c\" d\ne é \xff"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -98,8 +105,8 @@ func TestPack_Content(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			_, got := runShell(t, `tar xzm; find . -type d -empty -printf '%P/\0' -o -type d -o -type l -printf '%P>%l\0' -o -perm -100 -printf '%P*\0' -o -printf '%P\0' | sort -z | tr '\0' ' '`, fakeCluster{}.upload(t, archive))
-			if got != c.want+" " || !strings.HasPrefix(warned, c.warning) || c.warning == "" && warned != "" {
+			got := unpackedNames(t, archive)
+			if got != c.want || !strings.HasPrefix(warned, c.warning) || c.warning == "" && warned != "" {
 				t.Errorf("got %q and warning %q, want %q and %q", got, warned, c.want, c.warning)
 			}
 		})

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/gangd/gangd/internal/command/internal/cmdline"
@@ -62,14 +63,23 @@ func (l *LocalFiles) ResolveAll(ctx context.Context, t *terminal.Terminal, path 
 	warn := func(format string, args ...any) {
 		fmt.Fprintf(t.Err, "%s: warning: project: %s\n", display.Clean(cmdline.FileName(path)), fmt.Sprintf(format, args...))
 	}
+	includeName := "include"
+	if isNomadJob {
+		includeName = "gangd_include"
+	}
 	ids := make(map[string][]string) // packed projects are cached, because the gangs of a file often share one
 	src, err = config.ResolveProjects(cmdline.FileName(path), src, func(dir string, include []string) ([]string, error) {
 		key := fmt.Sprintf("%q %q", dir, include)
 		if ids[key] != nil {
 			return ids[key], nil
 		}
-		options := project.Options{Include: include, Finder: l.finder, Warn: warn, Stored: stored, CacheDir: ProjectCacheDir(t)}
+		options := project.Options{
+			Include: include, IncludeName: includeName, Getenv: t.Getenv, Finder: l.finder, Warn: warn, Stored: stored, CacheDir: ProjectCacheDir(t),
+		}
 		archive, err := project.Pack(ctx, l.locate(dir), options)
+		if err == nil && len(archive.Parts) == 0 {
+			err = fmt.Errorf("%s has only downloads; to upload one, add it with %s", l.locate(dir), includeName)
+		}
 		l.projectCredentials = append(l.projectCredentials, archive.Credentials...)
 		l.Projects = append(l.Projects, archive)
 		ids[key] = archive.IDs()
@@ -79,6 +89,23 @@ func (l *LocalFiles) ResolveAll(ctx context.Context, t *terminal.Terminal, path 
 		return nil, err
 	}
 	return src, l.refuseCredentials(isNomadJob)
+}
+
+// CheckArguments returns an error if a gang's arguments name a download that was left out of its project. output is the
+// directory that the command downloads to, or "".
+func (l *LocalFiles) CheckArguments(specs []gang.Spec, output string) error {
+	for _, spec := range specs {
+		for _, archive := range l.Projects {
+			isSamePart := func(a gang.Artifact, id string) bool { return "sha256:"+a.SHA256 == id }
+			if !slices.EqualFunc(spec.Overrides.Project, archive.IDs(), isSamePart) {
+				continue
+			}
+			if err := archive.CheckArguments(spec.Overrides.Args, output); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // resolve implements config.FileResolver.

@@ -121,7 +121,7 @@ func (u *Uploader) sendFile(ctx context.Context, id string, file localFile) erro
 	return nil
 }
 
-// SendProjects uploads and closes archives, and reports their size.
+// SendProjects uploads and closes archives, and reports their size and what they leave out.
 func (u *Uploader) SendProjects(ctx context.Context, report io.Writer, archives ...project.Archive) error {
 	var uploads []pendingUpload
 	var total int64
@@ -136,14 +136,18 @@ func (u *Uploader) SendProjects(ctx context.Context, report io.Writer, archives 
 			total += part.Bytes
 		}
 	}
-	if len(uploads) == 0 {
-		return nil
-	}
 	sent, err := u.sendMissing(ctx, uploads)
 	if err != nil {
 		return fmt.Errorf("upload the project: %w", err)
 	}
-	fmt.Fprintf(report, "==> project uploaded (%s, %s new)\n", display.Bytes(total), display.Bytes(sent))
+	if len(uploads) > 0 {
+		fmt.Fprintf(report, "==> project uploaded (%s, %s new)\n", display.Bytes(total), display.Bytes(sent))
+	}
+	for _, archive := range archives {
+		for _, note := range archive.Notes() {
+			fmt.Fprintf(report, "    %s\n", display.Clean(note))
+		}
+	}
 	return nil
 }
 

@@ -35,8 +35,8 @@ func TestDownloads_HaveTheModesOfOrdinaryFiles(t *testing.T) {
 		syscall.Umask(int(umask))
 		dir := t.TempDir()
 		err := errors.Join(
-			writeAtomically(filepath.Join(dir, "video.mp4"), func(io.Writer) error { return nil }),
-			writeDirectory(filepath.Join(dir, "results"), func(*os.Root) error { return nil }),
+			target{path: filepath.Join(dir, "video.mp4")}.writeFile(func(io.Writer) error { return nil }),
+			target{path: filepath.Join(dir, "results")}.writeDirectory(func(*os.Root) error { return nil }),
 		)
 		if err != nil {
 			t.Fatal(err)
