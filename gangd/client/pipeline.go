@@ -36,7 +36,9 @@ type Array struct {
 	Size        int            `json:"size" jsonschema:"Number of elements"`
 	MaxParallel int            `json:"max_parallel,omitempty" jsonschema:"Limit on the elements that are scheduled at once"`
 	Counts      map[string]int `json:"counts" jsonschema:"Number of elements by state"`
-	Gangs       []Gang         `json:"gangs" jsonschema:"The elements by index, without spec and attempts"`
+	Gangs       []Gang         `json:"gangs" jsonschema:"The elements by index, without spec, attempts and what the array has for all"`
+
+	Description
 }
 
 func arrayPath(id string) string { return "/v1/arrays/" + url.PathEscape(id) }

@@ -68,6 +68,8 @@ type Gang struct {
 	Blocked      bool               `json:"blocked,omitempty" jsonschema:"Queued, but not scheduled until its dependencies or its array's limit allow it"`
 	Unblocked    int64              `json:"unblocked_ms,omitempty" jsonschema:"When it stopped being blocked, in Unix milliseconds"`
 	Dependencies []DependencyStatus `json:"dependencies,omitempty" jsonschema:"Progress of each entry of spec.after while the gang is blocked; omitted from lists"`
+
+	Description
 }
 
 // Size returns the number of GPUs that the gang was placed on or, if it has no placement, the number that it requested.

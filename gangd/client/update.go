@@ -20,6 +20,8 @@ type RerunRequest struct {
 	UpdateRequest
 	Resume    bool              `json:"resume,omitempty" jsonschema:"Start from the finished gang's retained checkpoint"`
 	SecretEnv map[string]string `json:"secret_env,omitempty" jsonschema:"The value of each of the gang's secret variables, which gangd erased when it finished"`
+	Command   string            `json:"command,omitempty" jsonschema:"Replaces the gang's command and arguments"`
+	Args      []string          `json:"args,omitzero" jsonschema:"Replaces the gang's arguments"`
 }
 
 // Update changes an unfinished gang, within its tenant's policy.

@@ -103,6 +103,7 @@ func GangView(g ganginfo.Status) client.Gang {
 		Blocked:             g.Blocked,
 		Unblocked:           g.Unblocked,
 		Dependencies:        g.Dependencies,
+		Description:         descriptionView(g),
 	}
 }
 

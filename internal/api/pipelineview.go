@@ -15,8 +15,10 @@ func arrayView(elements []ganginfo.Status) client.Array {
 	array := elements[0].Array
 	out := client.Array{
 		ID: string(array.ID), State: client.State(ganginfo.ArrayState(elements)), Size: array.Size, MaxParallel: array.MaxParallel, Counts: make(map[string]int),
+		Description: descriptionView(elements[0]),
 	}
 	for _, g := range elements {
+		g.Owner = g.Spec.Owner()
 		g.Spec = nil
 		g.Attempts = nil
 		out.Gangs = append(out.Gangs, GangView(g))

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/http"
@@ -22,7 +23,7 @@ func (s *Server) rerunGang(w http.ResponseWriter, r *http.Request) error {
 	}
 	var body client.RerunRequest
 	if r.ContentLength != 0 {
-		if err := rest.ReadJSON(r, &body, `{"resume": true, "tier": "NAME", "max_run": "48h", "estimate": "36h"}`); err != nil {
+		if err := rest.ReadJSON(r, &body, `{"resume": true, "args": ["ARG"], "tier": "NAME", "max_run": "48h", "estimate": "36h"}`); err != nil {
 			return err
 		}
 	}
@@ -43,7 +44,7 @@ func rerunSpec(g ganginfo.Status, body client.RerunRequest) (gang.Spec, error) {
 	case g.Spec == nil || !policy.Governs(g.Spec):
 		return gang.Spec{}, gang.Refuse("gangd submitted %s itself, so it cannot be rerun", g.ID)
 	case !slices.Equal(g.Spec.SecretNames(), gang.Secrets(body.SecretEnv).Names()):
-		return gang.Spec{}, gang.RefuseField(gang.FieldSecretEnv, "secret values are erased when a gang finishes, so pass exactly those of %s again: %q (gangd rerun -secret NAME)", g.ID, g.Spec.SecretNames())
+		return gang.Spec{}, gang.RefuseField(gang.FieldSecretEnv, "secret values are erased when a gang finishes, so pass exactly those of %s again: %q (gangd rerun -secret-env NAME)", g.ID, g.Spec.SecretNames())
 	case body.Resume && g.Spec.Checkpoint == nil:
 		return gang.Spec{}, gang.RefuseField("resume", "%s has no checkpoint block", g.ID)
 	}
@@ -51,12 +52,7 @@ func rerunSpec(g ganginfo.Status, body client.RerunRequest) (gang.Spec, error) {
 	if g.Array != nil {
 		spec.Array = strconv.Itoa(g.Array.Index) // rerun only this element, with its original index
 	}
-	if spec.Overrides != nil {
-		spec.Overrides = new(*spec.Overrides)
-		spec.Overrides.Files = maps.Clone(spec.Overrides.Files)
-		spec.Overrides.SecretEnv = body.SecretEnv
-		spec.Overrides.Project = slices.Clone(spec.Overrides.Project)
-	}
+	spec.Overrides = rerunOverrides(spec.Overrides, body)
 	if spec.Checkpoint != nil {
 		spec.Checkpoint = new(*spec.Checkpoint)
 		spec.Checkpoint.ResumeFrom = ""
@@ -65,4 +61,21 @@ func rerunSpec(g ganginfo.Status, body client.RerunRequest) (gang.Spec, error) {
 		}
 	}
 	return spec, nil
+}
+
+// rerunOverrides returns a copy of a gang's overrides, which may be nil, with the command line and secrets of a rerun.
+func rerunOverrides(original *gang.Overrides, body client.RerunRequest) *gang.Overrides {
+	changesArgs := body.Command != "" || body.Args != nil
+	if original == nil && !changesArgs {
+		return nil
+	}
+	o := *cmp.Or(original, new(gang.Overrides))
+	o.Files = maps.Clone(o.Files)
+	o.Project = slices.Clone(o.Project)
+	if changesArgs {
+		o.Command = cmp.Or(body.Command, o.Command)
+		o.Args = body.Args
+	}
+	o.RestoreSecrets(body.SecretEnv)
+	return &o
 }

@@ -48,6 +48,8 @@ var omitted = map[string]string{
 	"ganginfo.Status.Owner":    "served as submitter and user",
 	"gang.Record.Avoidance":    "its nodes are served as avoid",
 
+	"ganginfo.Status.Description": "served as command, args, labels and source",
+
 	"gang.Pin.Layered":            "only placement and nodes need it",
 	"gang.Pin.Unpacked":           "only placement and nodes need it",
 	"gang.Derived.SubordinateIDs": "only placement and nodes need it",

@@ -51,10 +51,12 @@ func withoutContent(g ganginfo.Status) ganginfo.Status {
 		spec.Params = nil
 		spec.Inputs = nil
 		spec.Overrides = nil
+		spec.Source = nil
 		spec.Pins = spec.Pins.Public()
 		spec.ImageWarning = ""
 		g.Spec = &spec
 	}
+	g.Description = gang.Description{Labels: g.Description.Labels}
 	g.OutputWarning = hideMessage(g.OutputWarning)
 	g.CheckpointError = hideMessage(g.CheckpointError)
 	g.CheckpointWarning = hideMessage(g.CheckpointWarning)

@@ -3,8 +3,8 @@
 //
 // The commands are in subpackages, by audience:
 //
-//	gangs/run       run
-//	gangs/submit    submit, rerun, plan, validate
+//	gangs/run       run, rerun
+//	gangs/submit    submit, plan, validate
 //	gangs/inspect   status, explain, wait
 //	gangs/control   cancel, pause, delete, hold, release, reorder, update
 //	gangs/logs      logs

@@ -77,7 +77,7 @@ func allCommands() []cmdline.Command {
 	return []cmdline.Command{
 		new(run.Command),
 		cmdline.WithClient(new(submit.Command)),
-		cmdline.WithClient(new(submit.RerunCommand)),
+		cmdline.WithClient(new(run.RerunCommand)),
 		cmdline.WithClient(new(submit.PlanCommand)),
 		new(submit.ValidateCommand),
 

@@ -223,6 +223,7 @@ func (ln *launcher) sendRunOrder(g *gangs.Gang, member int) {
 	order := g.MemberRun(l, member)
 	order.Params = g.Spec().Params
 	order.Inputs = g.Spec().Inputs
+	order.Source = g.Spec().Source
 	order.Resume = g.ResumeCheckpoint()
 	order.MaxRun = g.RunTimeLeft()
 	order.Pipeline = ln.gangs.PipelineRun(g)

@@ -29,7 +29,7 @@ func (s *Spec) SecretNames() []string {
 
 // WithoutSecrets returns a copy with the secret values erased, or s itself if it has none.
 func (s *Spec) WithoutSecrets() *Spec {
-	if s == nil || s.Overrides == nil {
+	if s == nil || s.Overrides == nil || len(s.Overrides.SecretEnv) == 0 {
 		return s
 	}
 	erased := make(Secrets)
@@ -41,6 +41,7 @@ func (s *Spec) WithoutSecrets() *Spec {
 	}
 	out := *s
 	out.Overrides = new(*s.Overrides)
+	out.Overrides.hideSecrets()
 	out.Overrides.SecretEnv = erased
 	return &out
 }

@@ -172,7 +172,7 @@ func (s *Spec) GangOfVideo() ID {
 // WithoutParams returns the specification without the fields that may hold private data, such as prompts. It returns
 // s itself if there are none.
 func (s *Spec) WithoutParams() *Spec {
-	if s == nil || s.Params == nil && s.Inputs == nil && s.Overrides == nil && s.Submission == nil {
+	if s == nil || s.Params == nil && s.Inputs == nil && s.Overrides == nil && s.Submission == nil && s.Source == nil {
 		return s
 	}
 	stripped := *s
@@ -180,6 +180,7 @@ func (s *Spec) WithoutParams() *Spec {
 	stripped.Inputs = nil
 	stripped.Overrides = nil
 	stripped.Submission = nil
+	stripped.Source = nil
 	return &stripped
 }
 

@@ -16,14 +16,16 @@ type Submission struct {
 	Nonce string `json:"nonce"`
 }
 
-// Canonical encodes a request for computing its digest. It omits the owner, because a retry may come from another
-// host or token of the same tenant. It also omits secret values, because they could be guessed from a stored digest.
+// Canonical encodes a request for computing its digest. It omits the owner and the git revision, because a retry may
+// come from another host, token or checkout. It also omits secret values, because they could be guessed from a stored
+// digest.
 func Canonical(specs []Spec) []byte {
 	specs = slices.Clone(specs)
 	for i := range specs {
 		specs[i] = *specs[i].WithoutSecrets()
 		specs[i].Submitter = ""
 		specs[i].User = ""
+		specs[i].Source = nil
 	}
 	return Encode(specs)
 }

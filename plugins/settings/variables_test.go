@@ -62,6 +62,9 @@ var rankVariables = []struct{ names, scope, doc string }{
 	{"GANGD_ARRAY_ID GANGD_ARRAY_INDEX GANGD_ARRAY_SIZE", perGang,
 		"The ID of the gang's array, its index, and the number of elements. They are unset, or for a runner empty, outside an " +
 			"array."},
+	{"GANGD_GIT_COMMIT GANGD_GIT_MODIFIED", perGang,
+		"The [git commit](../guides/gangs.md#what-a-gang-records) of the gang's project, and `1` if the project differs from it, or " +
+			"else `0`. Without a commit, they are unset, or for a runner empty."},
 	{"GANGD_PORT_label", "",
 		"The number of one of the gang's `ports`."},
 	{"GANGD_MODEL", "",

@@ -448,6 +448,10 @@ func runOrder(a *msg.StartRun, blobURL string) *linkpb.Run {
 	if a.Pipeline != nil {
 		run.Pipeline = gang.Encode(a.Pipeline)
 	}
+	if a.Source != nil {
+		run.GitCommit = a.Source.Commit
+		run.GitModified = a.Source.Modified
+	}
 	run.KeepFinalCheckpoint = a.KeepFinalCheckpoint
 	run.CheckpointsArePartialOutput = a.CheckpointsArePartialOutput
 	run.Resumes = a.HasCheckpointBlock

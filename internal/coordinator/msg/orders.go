@@ -42,6 +42,7 @@ type (
 		RunAs              gang.UnixUser
 		SubordinateIDs     uint32
 		Overrides          *gang.Overrides
+		Source             *gang.Source
 		Pins               gang.Pins
 		Pipeline           *gang.PipelineRun
 		Checkpoint         gang.CheckpointOptions

@@ -56,6 +56,7 @@ func (v *Reader) List(selection ganginfo.Selection) Listing {
 		out.Gangs[i] = v.describeInto(row.gang, false, explainer, &waits[i])
 		out.Gangs[i].Elements = row.elements
 		out.Gangs[i].Owner = row.gang.Spec().Owner()
+		out.Gangs[i].Description = row.gang.Spec().Description()
 	}
 	return out
 }

@@ -100,6 +100,8 @@ func (v *Reader) describeInto(g *gangs.Gang, full bool, explainer *scheduler.Exp
 // explainHold replaces the wait reason of a held gang with the cause of the hold, unless its tenant requested the hold.
 func (v *Reader) explainHold(g *gangs.Gang, wait *ganginfo.WaitReason) {
 	switch {
+	case g.OperatorHold() && g.Why() == "paused":
+		*wait = ganginfo.WaitReason{Code: client.WaitHeld, Detail: "paused; `gangd release` with an operator token continues it"}
 	case g.OperatorHold():
 		*wait = ganginfo.WaitReason{Code: client.WaitHeld, Detail: "held by an operator"}
 	case !g.Held() && len(g.LostWriters()) > 0:

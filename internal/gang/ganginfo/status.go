@@ -32,8 +32,9 @@ type Status struct {
 	AvoidNames []string `json:"avoid_names,omitempty"`
 	// Elements are the matching elements of the gang's array. They are set only in a list with Selection.GroupArrays.
 	Elements []ElementState `json:"-"`
-	// Owner is set in the rows of a list, which have no Spec.
-	Owner gang.Owner `json:"-"`
+	// Owner and Description are set in the rows of a list, which have no Spec.
+	Owner       gang.Owner       `json:"-"`
+	Description gang.Description `json:"-"`
 }
 
 // SetWait records why the gang is pending.

@@ -143,6 +143,7 @@ func (a *Archive) readRow(ctx context.Context, want *ganginfo.Selection, entries
 	}
 	matches = g.Seq == entries[0].seq && want.Matches(&g.Record) && want.MatchesSpec(cmp.Or(g.Spec, new(gang.Spec)))
 	g.Owner = g.Spec.Owner()
+	g.Description = g.Spec.Description()
 	g.Spec = nil
 	g.Attempts = nil
 	if want.GroupArrays && g.Array != nil {

@@ -16,6 +16,7 @@ import (
 // Command implements "gangd download".
 type Command struct {
 	checkpoint    bool
+	project       bool
 	acceptPartial bool
 	attempt       int
 }
@@ -25,7 +26,7 @@ func (*Command) Describe() cmdline.Description {
 	return cmdline.Description{
 		Name:      "download",
 		Arguments: " ID PATH",
-		Synopsis:  "Download the output or checkpoint of a gang",
+		Synopsis:  "Download the output, checkpoint or project of a gang",
 		Text: "Writes the output of a gang that has ended to PATH. If the output is a directory,\n" +
 			"PATH must be new, empty or an earlier download, which is moved to PATH.ID. It receives\n" +
 			"the files of all members and attempts. Where these differ under one name, later members\n" +
@@ -39,19 +40,25 @@ func (*Command) Describe() cmdline.Description {
 			"With -checkpoint, PATH receives the newest checkpoint directory of an active or finished\n" +
 			"gang. After a success, that is the directory's final state.\n" +
 			"PATH is written only when the checkpoint is complete and verified. Until then the\n" +
-			"data is in PATH.gangd-partial or PATH/.gangd-partial, and repeating the command continues.",
+			"data is in PATH.gangd-partial or PATH/.gangd-partial, and repeating the command continues.\n\n" +
+			"With -project, PATH receives the project and files as they were uploaded, in any state\n" +
+			"of the gang.",
 	}
 }
 
 // Flags declares the command's options.
 func (cmd *Command) Flags(_ *terminal.Terminal, flags *flag.FlagSet) {
 	flags.BoolVar(&cmd.checkpoint, "checkpoint", false, "Download the newest checkpoint instead of the output.")
+	flags.BoolVar(&cmd.project, "project", false, "Download the code that was uploaded for the gang instead of the output.")
 	flags.BoolVar(&cmd.acceptPartial, "partial", false, "Exit with 0 also if the output is partial.")
 	flags.IntVar(&cmd.attempt, "attempt", 0, "Download only what attempt `N` wrote, also of a gang that is still active.")
 }
 
 // Check validates the options and arguments.
 func (cmd *Command) Check(args []string) error {
+	if cmd.project && (cmd.checkpoint || cmd.acceptPartial || cmd.attempt != 0) {
+		return errors.New("-project cannot be combined with -checkpoint, -partial or -attempt")
+	}
 	return cmdline.ExactArgs(args, 2, "download takes an ID and a path")
 }
 
@@ -64,6 +71,8 @@ func (cmd *Command) Run(ctx context.Context, t *terminal.Terminal, c *client.Cli
 	fetch := d.ByID
 	if cmd.checkpoint {
 		fetch = d.CheckpointByID
+	} else if cmd.project {
+		fetch = d.ProjectByID
 	}
 	if err := fetch(ctx, c, args[0], args[1]); err != nil {
 		return cmdline.Fail(ctx, t, err)

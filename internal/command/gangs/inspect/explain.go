@@ -52,13 +52,13 @@ func (cmd *ExplainCommand) Run(ctx context.Context, t *terminal.Terminal, c *cli
 	found, err := lookup.Find(ctx, t, c, args[0], lookup.ToShow)
 	if err != nil {
 		return cmdline.Fail(ctx, t, err)
-	} else if found.Array != nil {
-		view.ShowArray(t, found.Array, cmd.asJSON)
-		return exit.OK
 	}
-	if found.Video != nil && !cmd.asJSON {
+	switch {
+	case found.Array != nil:
+		err = view.ShowArray(ctx, t, c, found.Array, cmd.asJSON)
+	case found.Video != nil && !cmd.asJSON:
 		err = showVideo(t, found, false, func() error { return explainGang(ctx, t, c, found, false) })
-	} else {
+	default:
 		err = explainGang(ctx, t, c, found, cmd.asJSON)
 	}
 	if err != nil {

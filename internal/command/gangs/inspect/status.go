@@ -21,8 +21,8 @@ import (
 
 // StatusCommand implements "gangd status".
 type StatusCommand struct {
-	filter             client.GangFilter
-	asJSON, quiet, all bool
+	filter                      client.GangFilter
+	asJSON, quiet, all, verbose bool
 }
 
 // Describe returns the command's name and help text.
@@ -36,10 +36,11 @@ func (*StatusCommand) Describe() cmdline.Description {
 			"they are deleted or expire. An array takes one line, except with -array, -quiet or\n" +
 			"-json. A gang that changes state or position can move between pages, except with -sort\n" +
 			"newest or -sort oldest.\n\n" +
-			"Given an ID, shows that gang or array in detail, with its placement, start phases and\n" +
-			"last 8 attempts. See \"gangd help ids\" for the forms of ID.\n\n" +
-			"Without filters, also lists the image imports that submissions are waiting for.\n" +
-			"Operators and viewers also see the models that lanes have parked in host RAM.",
+			"Each line has the gang's command and [labels]. If they are too long, what they share with\n" +
+			"other gangs of the same name is left out. Without filters, the list also has the image\n" +
+			"imports that submissions are waiting for.\n\n" +
+			"Given an ID, shows that gang or array in detail: its command, git commit and submitter, its\n" +
+			"nodes, and its last 8 attempts. See \"gangd help ids\" for the forms of ID.",
 	}
 }
 
@@ -48,6 +49,7 @@ func (cmd *StatusCommand) Flags(t *terminal.Terminal, flags *flag.FlagSet) {
 	gangflags.Filter(t, flags, &cmd.filter)
 	flags.BoolVar(&cmd.asJSON, "json", false, "Print the API response as JSON.")
 	flags.BoolVar(&cmd.quiet, "quiet", false, "List only IDs.")
+	flags.BoolVar(&cmd.verbose, "verbose", false, "With an ID, also show the gang's variables, lanes, Nomad allocations and start phases.\nIn a list, show commits and whole commands. Operators and viewers also see parked models.")
 	flags.BoolVar(&cmd.all, "all", false, "List every page.")
 	flags.IntVar(&cmd.filter.Limit, "limit", 0, "List `N` gangs per page, up to 10000. Default: 1000.")
 	flags.StringVar(&cmd.filter.Cursor, "cursor", "", "Continue at the `CURSOR` that the previous page printed.")
@@ -73,7 +75,7 @@ func (cmd *StatusCommand) Run(ctx context.Context, t *terminal.Terminal, c *clie
 	if len(args) == 0 {
 		err = cmd.listGangs(ctx, t, c, cmd.filter)
 	} else {
-		err = showGang(ctx, t, c, args[0], cmd.asJSON)
+		err = cmd.showGang(ctx, t, c, args[0])
 		if (errors.Is(err, lookup.ErrNoMatch) || lookup.IsNotFound(err)) && !cmd.asJSON {
 			imageimport.List(ctx, t, c)
 		}
@@ -121,11 +123,7 @@ func (cmd *StatusCommand) listGangs(ctx context.Context, t *terminal.Terminal, c
 			fmt.Fprintln(t.Out, g.ID)
 		}
 	default:
-		view.PrintGangs(t, list.Gangs, c.User())
-		if filter == (client.GangFilter{}) {
-			imageimport.List(ctx, t, c)
-			view.ShowParkingSummary(ctx, t, c)
-		}
+		cmd.printList(ctx, t, c, list.Gangs)
 	}
 	total := fmt.Sprintf(" of %d", list.Total)
 	if list.TotalIsMinimum && list.Total > len(list.Gangs) {
@@ -139,6 +137,22 @@ func (cmd *StatusCommand) listGangs(ctx context.Context, t *terminal.Terminal, c
 		fmt.Fprintf(t.Err, "\nShowing %d%s gangs.\n", len(list.Gangs), total)
 	}
 	return nil
+}
+
+// printList prints the table of gangs and, unless it is filtered, what else is in progress in the cluster.
+func (cmd *StatusCommand) printList(ctx context.Context, t *terminal.Terminal, c *client.Client, gangs []client.Gang) {
+	if cmd.verbose {
+		view.PrintGangsInFull(t, gangs, c.User())
+	} else {
+		view.PrintGangs(t, gangs, c.User())
+	}
+	if cmd.filter != (client.GangFilter{}) {
+		return
+	}
+	imageimport.List(ctx, t, c)
+	if cmd.verbose {
+		view.ShowParkingSummary(ctx, t, c)
+	}
 }
 
 // sortQueue reorders a list that is in the order client.SortActive into the order client.SortQueue.

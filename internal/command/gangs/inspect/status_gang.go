@@ -3,6 +3,7 @@ package inspect
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -18,7 +19,7 @@ import (
 
 // attemptTable lists the attempts that have ended, each with the member whose log should be read first. It returns ""
 // if the only attempt succeeded.
-func attemptTable(t *terminal.Terminal, g client.Gang) string {
+func attemptTable(g client.Gang, verbose bool) string {
 	if len(g.Attempts) == 0 || len(g.Attempts) == 1 && g.Attempts[0].Why == "" {
 		return ""
 	}
@@ -35,7 +36,9 @@ func attemptTable(t *terminal.Terminal, g client.Gang) string {
 			m := a.Members[0]
 			row[3] = fmt.Sprint(m.Member)
 			row[4] = m.NodeName
-			row[5] = display.ShortID(m.Allocation)
+			if verbose {
+				row[5] = display.ShortID(m.Allocation)
+			}
 		}
 		rows = append(rows, row)
 	}
@@ -49,33 +52,36 @@ func elementText(g client.Gang) string {
 	return fmt.Sprintf("%s, index %d", g.Array.ID, g.Array.Index)
 }
 
-func showGang(ctx context.Context, t *terminal.Terminal, c *client.Client, prefix string, asJSON bool) error {
+func (cmd *StatusCommand) showGang(ctx context.Context, t *terminal.Terminal, c *client.Client, prefix string) error {
 	found, err := lookup.Find(ctx, t, c, prefix, lookup.ToShow)
 	if err != nil {
 		return err
 	} else if found.Array != nil {
-		view.ShowArray(t, found.Array, asJSON)
-		return nil
+		return view.ShowArray(ctx, t, c, found.Array, cmd.asJSON)
 	} else if found.Video != nil {
-		return showVideo(t, found, asJSON, func() error { return showGangByID(ctx, t, c, found.ID, false) })
+		return showVideo(t, found, cmd.asJSON, func() error { return cmd.showGangByID(ctx, t, c, found.ID) })
 	}
 	id, err := found.GangID()
 	if err != nil {
 		return err
 	}
-	return showGangByID(ctx, t, c, id, asJSON)
+	return cmd.showGangByID(ctx, t, c, id)
 }
 
-func showGangByID(ctx context.Context, t *terminal.Terminal, c *client.Client, id string, asJSON bool) error {
+func (cmd *StatusCommand) showGangByID(ctx context.Context, t *terminal.Terminal, c *client.Client, id string) error {
 	g, err := c.Gang(ctx, id)
 	if err != nil {
 		return err
 	}
-	if asJSON {
+	if cmd.asJSON {
 		t.PrintJSON(g)
 		return nil
 	}
-	fmt.Fprintln(t.Out, display.KeyValues(summaryFields(t, g)))
+	fields := summaryFields(t, g)
+	if cmd.verbose {
+		fields = append(fields, verboseFields(g.Spec)...)
+	}
+	fmt.Fprintln(t.Out, display.KeyValues(fields))
 	if g.Reason != "" {
 		t.Section(view.WaitHeading(g.Code), display.KeyValues([][2]string{{"Position", view.PositionText(g)}, {"Code", string(g.Code)}, {"Reason", g.Reason}}))
 	}
@@ -86,12 +92,16 @@ func showGangByID(ctx context.Context, t *terminal.Terminal, c *client.Client, i
 	}
 	if len(g.Lanes) > 0 {
 		nodes := nodesOf(ctx, c, g)
-		t.Section("Placement", display.Table(placementRows(g, domains(nodes))))
-		t.Section("Parking", view.ParkingTable(view.ParkingOfGang(g, nodes)))
+		t.Section("Placement", display.Table(placementRows(g, domains(nodes), cmd.verbose)))
+		if cmd.verbose {
+			t.Section("Parking", view.ParkingTable(view.ParkingOfGang(g, nodes)))
+		}
 	}
 	t.Section("Ports", portTable(g))
-	t.Section(startTitle(g), startTable(g))
-	t.Section("Attempts", attemptTable(t, g))
+	if cmd.verbose {
+		t.Section(startTitle(g), startTable(g))
+	}
+	t.Section("Attempts", attemptTable(g, cmd.verbose))
 	logstream.ShowTraceback(ctx, t, c, g, logstream.FormatFailure)
 	t.Section("Output", strings.Join(view.OutputNotes(g), "\n"))
 	if text := view.FinalCheckpointText(t, g); text != "" {
@@ -108,16 +118,17 @@ func summaryFields(t *terminal.Terminal, g client.Gang) [][2]string {
 	if view.IsRetrying(g) {
 		why = "Last attempt ended"
 	}
-	pairs := [][2]string{
+	pairs := slices.Concat([][2]string{
 		{"ID", g.ID}, {"Array", elementText(g)}, {"State", view.TargetText(g)}, {why, g.Why}, {"Logs", view.LogsCommand(g)},
+	}, view.ProvenanceFields(g), [][2]string{
 		{"Tier", g.Tier}, {"Tenant", g.Tenant}, {"Template", g.Template}, {"GPUs", gpusText(g)},
-	}
+	})
 	if s := g.Spec; s != nil {
 		pairs = append(pairs, [][2]string{
-			{"Video", s.Video}, {"Submitter", view.SubmitterText(g)}, {"Labels", display.Labels(s.Labels)},
+			{"Video", s.Video},
 			{"GPU", s.GPU}, {"GPU memory", minMemoryText(s.GPUMemoryMiB)}, {"Require", s.Topology.Require}, {"Prefer", s.Topology.Prefer}, {"Only on", strings.Join(s.Nodes, ", ")},
 			{"Estimate", nonZeroDuration(s.Estimate)}, {"Max run", nonZeroDuration(s.MaxRun)}, {"Idle timeout", nonZeroDuration(s.IdleTimeout)}, {"Lost after", nonZeroDuration(s.LostAfter)},
-			{"Reuse", s.Reuse}, {"Versions", pinsText(s.Pins)}, {"Image warning", s.ImageWarning},
+			{"Versions", pinsText(s.Pins)}, {"Image warning", s.ImageWarning},
 			{"Resumes", resumesText(s.Checkpoint)},
 		}...)
 		pairs = append(pairs, laneFields(s.Overrides)...)
@@ -127,6 +138,20 @@ func summaryFields(t *terminal.Terminal, g client.Gang) [][2]string {
 		{"Warning", view.CheckpointWarning(g)}, {"Warning", view.PreemptionWarning(g)}, {"Note", view.MemberZeroNote(g)},
 		{"Avoided nodes", strings.Join(g.AvoidNames, ", ")}, {"Params", paramsText(g.Spec)}, {"Secret env", secretNamesText(g.Spec)},
 	})
+}
+
+// verboseFields returns the key-value rows that -verbose adds.
+func verboseFields(s *client.Spec) [][2]string {
+	if s == nil {
+		return nil
+	}
+	var env []string
+	if o := s.Overrides; o != nil {
+		for _, name := range slices.Sorted(maps.Keys(o.Env)) {
+			env = append(env, name+"="+o.Env[name])
+		}
+	}
+	return [][2]string{{"Env", display.ShellWords(env)}, {"Reuse", s.Reuse}}
 }
 
 func gpusText(g client.Gang) string {
@@ -247,13 +272,15 @@ func domains(nodes []client.NodeStatus) map[string]string {
 	return out
 }
 
-func placementRows(g client.Gang, domains map[string]string) [][]string {
+func placementRows(g client.Gang, domains map[string]string, verbose bool) [][]string {
 	rows := [][]string{append([]string{"Member", "Node", "Domain", "GPUs", "Lane", "Lane state", "Allocation"}, view.TelemetryTitles...)}
 	for _, m := range g.Lanes {
-		rows = append(rows, append([]string{
-			fmt.Sprint(m.Member), m.NodeName, domains[m.Node], display.Ranges(m.GPUs),
-			view.ShortLane(m.Lane), m.LaneState, display.ShortID(m.Allocation),
-		}, view.TelemetryCells(m.Telemetry)...))
+		member := []string{fmt.Sprint(m.Member), m.NodeName, domains[m.Node], display.Ranges(m.GPUs)}
+		lane := []string{"", "", ""}
+		if verbose {
+			lane = []string{view.ShortLane(m.Lane), m.LaneState, display.ShortID(m.Allocation)}
+		}
+		rows = append(rows, slices.Concat(member, lane, view.TelemetryCells(m.Telemetry)))
 	}
 	return rows
 }

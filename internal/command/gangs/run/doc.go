@@ -1,3 +1,3 @@
-// Package run implements "gangd run", which runs a program on GPUs as if it were local. Package runfile turns its
-// options into a request.
+// Package run implements "gangd run", which runs a program on GPUs as if it were local, and "gangd rerun". Package
+// runfile turns the options of the former into a request.
 package run

@@ -148,7 +148,7 @@ func (cmd *Command) submitAndFollow(ctx context.Context, c *client.Client, argv 
 	// A closed pipe, as after "| head", must not kill the command before it has cancelled its gang, or reported that
 	// the gang continues.
 	signal.Ignore(syscall.SIGPIPE)
-	accepted, err := cmd.submit(ctx, c, request)
+	accepted, err := cmd.submit(ctx, c, func(ctx context.Context, c *client.Client) (client.Gangs, error) { return c.Submit(ctx, request) })
 	if refusal := gangfile.AsRefusal(err); errors.As(refusal, new(*gang.RefusedError)) {
 		return cmd.refuse(refusal)
 	}
@@ -171,8 +171,11 @@ func (cmd *Command) submitAndFollow(ctx context.Context, c *client.Client, argv 
 // placeholderProject lets a request be validated before its project is packed.
 var placeholderProject = []string{"sha256:" + strings.Repeat("0", 64)}
 
+// submission sends the request that creates a gang or an array.
+type submission func(context.Context, *client.Client) (client.Gangs, error)
+
 // submit sends the request. After an interrupt, it continues until it knows whether there is a gang to cancel.
-func (cmd *Command) submit(ctx context.Context, c *client.Client, request client.GangRequest) (client.Gangs, error) {
+func (cmd *Command) submit(ctx context.Context, c *client.Client, send submission) (client.Gangs, error) {
 	submitting, abort := withInterruptGrace(ctx)
 	defer abort()
 	var withdrawn bool
@@ -182,7 +185,7 @@ func (cmd *Command) submit(ctx context.Context, c *client.Client, request client
 			abort()
 		}
 	}
-	accepted, err := imageimport.Await(cmd.status, c, importing, func(c *client.Client) (client.Gangs, error) { return c.Submit(submitting, request) })
+	accepted, err := imageimport.Await(cmd.status, c, importing, func(c *client.Client) (client.Gangs, error) { return send(submitting, c) })
 	if err != nil && ctx.Err() != nil && !withdrawn && connect.IsOutage(err) {
 		cmd.status.Warn("the agent has not answered, and may have accepted the gang. To check: gangd status")
 	}

@@ -1,2 +1,2 @@
-// Package submit implements the commands that submit or check gang specifications: submit, rerun, plan and validate.
+// Package submit implements the commands that submit or check gang specifications: submit, plan and validate.
 package submit

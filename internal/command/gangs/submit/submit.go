@@ -22,15 +22,13 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// followOptions holds the options of submit and rerun that say what to do once the gangs are accepted.
+// followOptions holds the options that say what to do once the gangs are accepted.
 type followOptions struct {
 	detach, asJSON bool
 	logs           bool
 	output         string
 	finalIndex     int // position of the gang whose artifact is downloaded
 }
-
-const logsUsage = "Stream the ranks' output to standard error."
 
 func (o *followOptions) check() error {
 	switch {
@@ -71,7 +69,7 @@ func (cmd *Command) Flags(t *terminal.Terminal, flags *flag.FlagSet) {
 	cmd.labels = gangflags.Labels{}
 	flags.Var(cmd.labels, "label", "Add a label to every gang, as `KEY=VALUE`. May be repeated.")
 	flags.BoolVar(&cmd.detach, "detach", false, "Print the gang IDs and exit as soon as the gangs are accepted.")
-	flags.BoolVar(&cmd.logs, "logs", false, logsUsage)
+	flags.BoolVar(&cmd.logs, "logs", false, "Stream the ranks' output to standard error.")
 	flags.BoolVar(&cmd.asJSON, "json", false, "Print the final status as JSON. With -detach, print the initial status.")
 	flags.StringVar(&cmd.output, "o", "", "Download the output to `PATH` when the gang succeeds. An earlier download is moved aside.")
 }

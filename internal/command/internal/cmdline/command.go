@@ -45,6 +45,8 @@ type Description struct {
 	ShowsOnly bool
 	// Verbatim means that nothing after "--" is an option.
 	Verbatim bool
+	// Tail, if it is set, receives the words after "--", which then are neither options nor arguments.
+	Tail *[]string
 	// Normalize is set if the arguments are another program's command line, whose first word then ends the
 	// options. It maps other spellings of an option to the declared one.
 	Normalize func(option string) string
@@ -128,6 +130,10 @@ func (a *Adapter) parse(args []string) ([]string, error) {
 	if a.Description.Normalize != nil {
 		err := a.Flags.Parse(a.normalizeOptions(args))
 		return a.Flags.Args(), err
+	}
+	if i := slices.Index(args, "--"); a.Description.Tail != nil && i >= 0 {
+		*a.Description.Tail = args[i+1:]
+		args = args[:i]
 	}
 	var tail []string
 	if i := slices.Index(args, "--"); a.Description.Verbatim && i >= 0 {

@@ -10,6 +10,9 @@ import (
 // delimiter separates the cells in the input of columnize. Clean removes it from the cells themselves.
 const delimiter = "\x1f"
 
+// ColumnGap separates the columns of a Table.
+const ColumnGap = "  "
+
 // Table aligns rows in columns. The first row holds the titles. Columns that are empty in all other rows are omitted.
 func Table(rows [][]string) string {
 	kept := make([][]string, len(rows))
@@ -21,7 +24,7 @@ func Table(rows [][]string) string {
 			kept[i] = append(kept[i], row[column])
 		}
 	}
-	return columns(kept, "  ")
+	return columns(kept, ColumnGap)
 }
 
 // KeyValues aligns pairs as "Key = value". Pairs with an empty value are omitted.

@@ -394,8 +394,8 @@ func (f *Follower) PrintOutcome(g client.Gang) {
 		f.suggestResult(g)
 		return
 	}
-	if view.ResumeBlock(f.t, g) != "" {
-		f.print("    resume    gangd rerun -resume %s", g.ID)
+	if resume := view.ResumeCommand(f.t, g); resume != "" {
+		f.print("    resume    %s", resume)
 	}
 	if logs := view.LogsCommand(g); logs != "" && f.Program == nil {
 		f.print("    logs      %s", logs)

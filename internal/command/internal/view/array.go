@@ -1,6 +1,7 @@
 package view
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strconv"
@@ -45,24 +46,29 @@ func ArraySizeText(size, maxParallel int) string {
 }
 
 // ShowArray prints an array and its elements.
-func ShowArray(t *terminal.Terminal, a *client.Array, asJSON bool) {
+func ShowArray(ctx context.Context, t *terminal.Terminal, c *client.Client, a *client.Array, asJSON bool) error {
 	if asJSON {
 		t.PrintJSON(a)
-		return
+		return nil
 	}
-	first := a.Gangs[0]
-	fmt.Fprintln(t.Out, display.KeyValues([][2]string{
+	first, err := c.Gang(ctx, a.Gangs[0].ID) // an array lists its elements without their specifications
+	if err != nil {
+		return err
+	}
+	fmt.Fprintln(t.Out, display.KeyValues(slices.Concat([][2]string{
 		{"Array", a.ID}, {"State", fmt.Sprintf("%s (%s)", a.State, CountsText(*a))}, {"Size", ArraySizeText(a.Size, a.MaxParallel)},
-		{"Tier", first.Tier}, {"Tenant", first.Tenant}, {"Submitter", SubmitterText(first)},
+	}, ProvenanceFields(first), [][2]string{
+		{"Tier", first.Tier}, {"Tenant", first.Tenant},
 		{"Template", first.Template}, {"GPUs each", strconv.Itoa(first.GPUs)},
 		{"Accepted", t.PastTime(first.Accepted)}, {"Not succeeded", UnsuccessfulIndexes(*a)},
-	}))
+	})))
 	rows := [][]string{{"Index", "ID", "State", "Step", "Run time", "Reason"}}
 	for _, g := range a.Gangs {
 		rows = append(rows, []string{strconv.Itoa(g.Array.Index), g.ID, StateText(g), StepText(g.Progress), RunText(t, g), whyText(g)})
 	}
 	t.Section("Elements", t.Fit(display.Table(rows)))
 	t.Section("Output", ArrayOutputNote(*a))
+	return nil
 }
 
 // UnsuccessfulIndexes lists the failed and cancelled elements in the syntax of the array attribute.

@@ -17,11 +17,11 @@ func checkpointDetails(t *terminal.Terminal, g client.Gang) string {
 			rows = append(rows, [2]string{"Last save", "on its nodes' disks, and still being uploaded"})
 		}
 		rows = append(rows, [2]string{"Inherited from", latest.FromGang})
-		if block := ResumeBlock(t, g); block != "" {
+		if command := ResumeCommand(t, g); command != "" {
 			if g.RetainedUntil != 0 {
 				rows = append(rows, [2]string{"Retained until", display.UnixMilli(g.RetainedUntil).UTC().Format("2006-01-02 15:04:05 UTC")})
 			}
-			rows = append(rows, [2]string{"Resume with", block})
+			rows = append(rows, [2]string{"Resume with", command})
 		}
 	}
 	return display.KeyValues(rows)
@@ -46,12 +46,18 @@ func PreemptionWarning(g client.Gang) string {
 	return g.PreemptionWarning
 }
 
-// ResumeBlock returns the HCL that continues the unfinished work of an ended gang, or "" if it has no checkpoint.
-func ResumeBlock(t *terminal.Terminal, g client.Gang) string {
+// ResumeCommand returns the command that continues the unfinished work of an ended gang, or "" if it has no checkpoint.
+func ResumeCommand(t *terminal.Terminal, g client.Gang) string {
 	if !g.State.Terminal() || g.State == client.Succeeded || !HasCheckpoint(g, t.Now()) {
 		return ""
 	}
-	return fmt.Sprintf("checkpoint { resume_from = %q }", g.ID)
+	command := "gangd rerun -resume "
+	if g.Spec != nil && g.Spec.Overrides != nil {
+		for _, name := range g.Spec.Overrides.SecretNames {
+			command += "-secret-env " + name + " "
+		}
+	}
+	return command + g.ID
 }
 
 // HasCheckpoint reports whether a gang has a checkpoint, other than a final one, that has not expired.

@@ -15,12 +15,21 @@ import (
 
 // PrintGangs prints a table of gangs. It includes the submitters, unless user has submitted all gangs with one token.
 func PrintGangs(t *terminal.Terminal, gangs []client.Gang, user string) {
+	printGangs(t, gangs, user, false)
+}
+
+// PrintGangsInFull is like PrintGangs, but adds the commits, and shortens nothing.
+func PrintGangsInFull(t *terminal.Terminal, gangs []client.Gang, user string) {
+	printGangs(t, gangs, user, true)
+}
+
+func printGangs(t *terminal.Terminal, gangs []client.Gang, user string, inFull bool) {
 	if len(gangs) == 0 {
 		fmt.Fprintln(t.Out, "No gangs")
 		return
 	}
 	showSubmitters := slices.ContainsFunc(gangs, func(g client.Gang) bool { return g.User != user || g.Submitter != gangs[0].Submitter })
-	rows := [][]string{{"ID", "Tier", "Tenant", "GPUs", "State", "Step", "Util", "Age", "Submitter", "Reason"}}
+	rows := [][]string{{"ID", "Tier", "Tenant", "GPUs", "State", "Step", "Util", "Age", "Commit", "Command", "Submitter", "Reason"}}
 	for _, g := range gangs {
 		submitter := ""
 		if showSubmitters {
@@ -37,8 +46,18 @@ func PrintGangs(t *terminal.Terminal, gangs []client.Gang, user string) {
 			utilization = ""
 			state, why = arrayLine(g)
 		}
-		rows = append(rows, []string{id, g.Tier, g.Tenant, fmt.Sprint(g.Size()), state, step, utilization, display.Duration(t.Now().Sub(display.UnixMilli(g.Accepted))), submitter, why})
+		commit := ""
+		if inFull {
+			commit = shortSourceText(g.Source)
+		}
+		age := display.Duration(t.Now().Sub(display.UnixMilli(g.Accepted)))
+		rows = append(rows, []string{id, g.Tier, g.Tenant, fmt.Sprint(g.Size()), state, step, utilization, age, commit, describedText(g), submitter, why})
 	}
+	if inFull {
+		fmt.Fprintln(t.Out, display.Table(rows))
+		return
+	}
+	abbreviateCommands(t, rows, gangs)
 	fmt.Fprintln(t.Out, t.Fit(display.Table(rows)))
 }
 

@@ -6346,7 +6346,10 @@ type Run struct {
 	// The gang has a checkpoint block.
 	Resumes bool `protobuf:"varint,383,opt,name=resumes,proto3" json:"resumes,omitempty"`
 	// The variables in the env of overrides whose values the keeper masks in logs and reports.
-	SecretNames   []string `protobuf:"bytes,410,rep,name=secret_names,json=secretNames,proto3" json:"secret_names,omitempty"`
+	SecretNames []string `protobuf:"bytes,410,rep,name=secret_names,json=secretNames,proto3" json:"secret_names,omitempty"`
+	// The git commit of the gang's project, or empty, and whether the project differs from it.
+	GitCommit     string `protobuf:"bytes,480,opt,name=git_commit,json=gitCommit,proto3" json:"git_commit,omitempty"`
+	GitModified   bool   `protobuf:"varint,481,opt,name=git_modified,json=gitModified,proto3" json:"git_modified,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6638,6 +6641,20 @@ func (x *Run) GetSecretNames() []string {
 		return x.SecretNames
 	}
 	return nil
+}
+
+func (x *Run) GetGitCommit() string {
+	if x != nil {
+		return x.GitCommit
+	}
+	return ""
+}
+
+func (x *Run) GetGitModified() bool {
+	if x != nil {
+		return x.GitModified
+	}
+	return false
 }
 
 type Pin struct {
@@ -8280,8 +8297,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\tno_answer\x18\x02 \x01(\bR\bnoAnswer\x12\x1e\n" +
 	"\n" +
 	"overloaded\x18\x03 \x01(\bR\n" +
-	"overloaded\"\xc8\n" +
-	"\n" +
+	"overloaded\"\x8c\v\n" +
 	"\x03Run\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
@@ -8328,7 +8344,10 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x15keep_final_checkpoint\x18\xfd\x02 \x01(\bR\x13keepFinalCheckpoint\x12D\n" +
 	"\x1echeckpoints_are_partial_output\x18\xfe\x02 \x01(\bR\x1bcheckpointsArePartialOutput\x12\x19\n" +
 	"\aresumes\x18\xff\x02 \x01(\bR\aresumes\x12\"\n" +
-	"\fsecret_names\x18\x9a\x03 \x03(\tR\vsecretNames\x1aR\n" +
+	"\fsecret_names\x18\x9a\x03 \x03(\tR\vsecretNames\x12\x1e\n" +
+	"\n" +
+	"git_commit\x18\xe0\x03 \x01(\tR\tgitCommit\x12\"\n" +
+	"\fgit_modified\x18\xe1\x03 \x01(\bR\vgitModified\x1aR\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\v2\x17.gangd.link.v1.ArtifactR\x05value:\x028\x01\"1\n" +

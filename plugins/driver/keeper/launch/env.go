@@ -87,6 +87,7 @@ func (d *RunDraft) runEnv(local int) map[string]string {
 	env["GANGD_GANG_ID"] = run.GetGang()
 	env["GANGD_ATTEMPT"] = strconv.Itoa(int(run.GetAttempt()))
 	d.addPipelineEnv(env)
+	d.addSourceEnv(env)
 	maps.Copy(env, d.Env)
 	if d.EnterRank != nil {
 		maps.Copy(env, d.EnterRank(local))
