@@ -152,7 +152,10 @@ func (c *testCluster) routeObjects(owner user) *strings.Replacer {
 	owner.awaitEnd(finishedVideo.ID, waitTimeout)
 
 	// This gang fills the node, so that its event stream and that of the next video stay open.
+	upload, err := c.clientAs(owner.tenant+".token").Upload(t.Context(), []byte("code"))
+	must(t, err)
 	running := submit("gang \"sleeps\" {\ntemplate = \"custom\"\ngpus = 8\ncheckpoint { every = \"1s\" }\n" +
+		"files = { code = \"" + upload.ID + "\" }\n" +
 		"args = [\"-c\", \"echo saved > $GANGD_CHECKPOINT_DIR/state; exec sleep infinity\"]\n}")
 	t.Cleanup(func() {
 		c.run("gangd", "cancel", running.ID)
@@ -183,6 +186,7 @@ func (c *testCluster) routeObjects(owner user) *strings.Replacer {
 		"/gangs/{id}/checkpoint", "/gangs/"+running.ID+"/checkpoint",
 		"/gangs/{id}/output/content", "/gangs/"+succeeded.ID+"/output/content?key="+succeeded.Artifact.Key,
 		"/gangs/{id}/partial-output/content", "/gangs/"+succeeded.ID+"/partial-output/content?key="+succeeded.Artifact.Key,
+		"/gangs/{id}/project/content", "/gangs/"+running.ID+"/project/content?key="+running.Spec.Overrides.Files["code"].Key,
 		"/gangs/{id}/events", "/gangs/"+running.ID+"/events",
 		"/gangs/{id}/failure", "/gangs/"+failed.ID+"/failure",
 		"/gangs/{id}", "/gangs/"+succeeded.ID,

@@ -106,7 +106,7 @@ func (c *testCluster) testKilledRank() {
 	if len(attempts) != 2 || attempts[0].Members[0].Allocation != first.Lanes[1].Allocation {
 		c.t.Fatalf("the recorded attempts are %+v, want two, and the killed rank's allocation %s listed first", attempts, first.Lanes[1].Allocation)
 	}
-	c.requireContains(c.run("gangd", "status", string(id)), attempts[0].Members[0].Allocation[:8])
+	c.requireContains(c.run("gangd", "status", "-verbose", string(id)), attempts[0].Members[0].Allocation[:8])
 	c.run("nomad", "alloc", "logs", "-stderr", attempts[0].Members[0].Allocation[:8])
 }
 

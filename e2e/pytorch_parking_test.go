@@ -116,7 +116,7 @@ func (c *testCluster) testAlternatesWanModels() {
 		c.t.Errorf("the models made the videos %v, want three different ones", videos)
 	}
 	l.awaitModels("cat", "ant", "bee")
-	c.t.Log(c.run("gangd", "status"))
+	c.t.Log(c.run("gangd", "status", "-verbose"))
 
 	victim := l.start("ant", params(5000), `reuse = "any"`, `tier = "background"`, `estimate = "1h"`, "checkpoint {}")
 	c.awaitWanCheckpoint(victim, 1)

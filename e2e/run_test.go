@@ -113,6 +113,7 @@ func testRunCommands(t *testing.T, c *testCluster) {
 		{"a crash keeps the last save", engineer.testKeepsLastSave},
 		{"a lost member is retried", engineer.testRetriesLostMember},
 		{"Ctrl-C cancels", engineer.testCtrlCCancels},
+		{"a run remembers what it was", engineer.testRemembersARun},
 		{"a shell", engineer.testShell},
 		{"a shell ends with its connection", engineer.testShellEndsWithConnection},
 	} {

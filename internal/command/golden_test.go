@@ -56,6 +56,7 @@ func TestCommands_MatchGoldenOutput(t *testing.T) {
 	for name, args := range map[string]string{
 		"status":               "status",
 		"status-running":       "status sea",
+		"status-verbose":       "status -verbose sea",
 		"status-queued":        "status lake-0a1b2",
 		"status-succeeded":     "status hill-7v7v7v7v",
 		"status-failed":        "status dune",

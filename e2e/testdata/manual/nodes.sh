@@ -34,7 +34,7 @@ before_maintenance() {
 }
 
 before_gpu_health() {
-	await "^0 +client-[^${drained#client-}] .* busy" gangd status film
+	await "^0 +client-[^${drained#client-}] .* busy" gangd status -verbose film
 	await 'Attempt += 3$' gangd status film
 	gangd cancel film
 	echo 'xid 48 gpu 3' >>"$(dirname "${cluster_logs:?}")/client-0/faults"

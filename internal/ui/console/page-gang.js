@@ -53,8 +53,22 @@ const notices = (gang) => [
   ...(gang.outputs ?? []).map((o) => o.warning && h("p", { class: "notice warn" }, h("strong", {}, `Output of member ${o.member}: `), o.warning)),
 ];
 
+/** @param {string} word */
+const shellQuote = (word) => (/^[\w@%+:,./-][\w@%+:,./=-]*$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
+
+/** @param {API.Gang} gang */
+function commandLine(gang) {
+  const { command, args = [] } = gang.spec?.overrides ?? {};
+  const words = command ? [command, ...args] : args;
+  return words.length > 0 && code(words.map(shellQuote).join(" "));
+}
+
 /** @param {API.Gang} gang @param {API.Summary} summary */
 const gangFacts = (gang, { now_ms: now }) => facts({
+  Command: commandLine(gang),
+  Setup: gang.spec?.overrides?.setup && code(gang.spec.overrides.setup),
+  Image: gang.spec?.overrides?.image,
+  Commit: gang.source && [code(gang.source.commit.slice(0, 12)), ` ${gang.source.branch ?? "detached"}, ${gang.source.modified ? "modified" : "clean"}`],
   Tenant: link(gang.tenant, ["gangs"], { tenant: gang.tenant }),
   Tier: gang.tier,
   Video: gang.spec?.video && gangLink(gang.spec.video),

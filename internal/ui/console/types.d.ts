@@ -64,7 +64,11 @@ declare namespace API {
     outputs?: { member: number; bytes: number; warning?: string }[]; output_warning?: string; partial_attempts?: number[];
     more_output?: boolean;
     notices?: { code: string; message: string }[];
-    spec?: { model?: string; video?: string; submitter?: string; user?: string; labels?: Record<string, string> };
+    spec?: {
+      model?: string; video?: string; submitter?: string; user?: string; labels?: Record<string, string>;
+      overrides?: { command?: string; args?: string[]; setup?: string; image?: string };
+    };
+    source?: { commit: string; branch?: string; modified?: boolean };
     array?: { id: string; index: number; size: number };
     dependencies?: { gang: string; state?: string }[];
   }

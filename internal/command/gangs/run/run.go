@@ -127,6 +127,7 @@ func (cmd *Command) submitAndFollow(ctx context.Context, c *client.Client, argv 
 		return cmdline.Fail(ctx, cmd.status, err)
 	}
 	uploads := upload.NewUploader(ctx, c)
+	awaitSource := cmd.findSource(ctx)
 	archive, err := cmd.packProject(ctx, uploads, argv)
 	if err != nil {
 		return cmdline.Fail(ctx, cmd.status, err)
@@ -141,6 +142,7 @@ func (cmd *Command) submitAndFollow(ctx context.Context, c *client.Client, argv 
 	if err := uploads.SendProjects(ctx, cmd.status.Err, archive); err != nil {
 		return cmdline.Fail(ctx, cmd.status, err)
 	}
+	request.Source = awaitSource(archive)
 
 	if ctx.Err() != nil {
 		return exit.Interrupted

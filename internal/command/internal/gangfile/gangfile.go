@@ -94,12 +94,17 @@ func parse(path string, src []byte) ([]gang.Spec, error) {
 	return config.ParseGangs(cmdline.FileName(path), src)
 }
 
-// Submit submits the gangs. A gang file is sent as written, and a Nomad job as a client.GangRequest.
+// Submit submits the gangs. It adds the git revisions of their projects. Otherwise a gang file is sent as written,
+// and a Nomad job as a client.GangRequest.
 func (f *File) Submit(ctx context.Context, c *client.Client) (client.Gangs, error) {
-	if f.Job == nil {
-		return c.SubmitFile(ctx, f.resolved)
+	src, err := config.AddSources("request", f.resolved, f.Uploads.SourceOf)
+	if err != nil {
+		return client.Gangs{}, err
 	}
-	request, err := gangrequest.New(f.resolved)
+	if f.Job == nil {
+		return c.SubmitFile(ctx, src)
+	}
+	request, err := gangrequest.New(src)
 	if err != nil {
 		return client.Gangs{}, err
 	}

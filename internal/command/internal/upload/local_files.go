@@ -33,6 +33,8 @@ type LocalFiles struct {
 	// named holds the files that are listed individually, and are therefore uploaded on purpose.
 	named                              []os.FileInfo
 	dirCredentials, projectCredentials []credential.Finding
+
+	sources []projectSource
 }
 
 type localFile struct {
@@ -76,14 +78,21 @@ func (l *LocalFiles) ResolveAll(ctx context.Context, t *terminal.Terminal, path 
 		options := project.Options{
 			Include: include, IncludeName: includeName, Getenv: t.Getenv, Finder: l.finder, Warn: warn, Stored: stored, CacheDir: ProjectCacheDir(t),
 		}
+		revision := project.FindRevision(ctx, l.locate(dir))
 		archive, err := project.Pack(ctx, l.locate(dir), options)
 		if err == nil && len(archive.Parts) == 0 {
 			err = fmt.Errorf("%s has only downloads; to upload one, add it with %s", l.locate(dir), includeName)
 		}
+		if err != nil {
+			return nil, err
+		}
+		if err := l.recordSource(revision, archive); err != nil {
+			warn("%v", err)
+		}
 		l.projectCredentials = append(l.projectCredentials, archive.Credentials...)
 		l.Projects = append(l.Projects, archive)
 		ids[key] = archive.IDs()
-		return ids[key], err
+		return ids[key], nil
 	})
 	if err != nil {
 		return nil, err
