@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
-
-	"github.com/gangd/gangd/internal/command/internal/display"
 )
 
 // commandLine is a gang's command and labels, divided into terms. A term is an option with its value, or a single word.
@@ -46,7 +44,7 @@ func newCommandLine(name, text string) commandLine {
 //
 // It first omits the terms that are the same in all lines of a shape, starting with those that are the most frequent
 // under the gang's name. A sweep becomes "python train.py ... --lr 3e-4". If the other terms are still too long, it
-// shows only the parts of them that vary, as in "3e-4 0.1".
+// shows only the parts of them that vary, as in "3e-4 0.1", and again omits the most frequent first.
 type abbreviator struct {
 	// frequency counts each term, keyed by gang name and term.
 	frequency map[[2]string]int
@@ -100,41 +98,62 @@ func (s sharedText) varyingPart(term string) string {
 // abbreviate returns one of the lines in at most width characters.
 func (a abbreviator) abbreviate(line commandLine, width int) string {
 	shared := a.shared[line.shape]
-	var constant []int
-	var varyingParts []string
-	for i, term := range line.terms {
+	var constant, varying []int
+	parts := make([]string, len(line.terms))
+	for _, i := range a.mostFrequentFirst(line) {
 		if shared[i].varies {
-			varyingParts = append(varyingParts, shared[i].varyingPart(term))
+			varying = append(varying, i)
+			parts[i] = shared[i].varyingPart(line.terms[i])
 		} else {
 			constant = append(constant, i)
 		}
 	}
-	frequency := func(i int) int { return a.frequency[[2]string{line.name, line.terms[i]}] }
-	slices.SortFunc(constant, func(i, j int) int { return cmp.Or(frequency(j)-frequency(i), j-i) })
-	if len(varyingParts) == 0 && len(constant) > 0 { // the rarest term stays
-		rarest := constant[len(constant)-1]
-		constant = constant[:len(constant)-1]
-		varyingParts = []string{lastCharacters(line.terms[rarest], width)}
+	if len(varying) == 0 { // the rarest term stays instead
+		last := len(constant) - 1
+		varying = constant[last:]
+		constant = constant[:last]
+		parts[varying[0]] = line.terms[varying[0]]
 	}
-
-	terms := slices.Clone(line.terms)
-	for {
-		text := joinTerms(terms)
-		if utf8.RuneCountInString(text) <= width {
-			return text
-		}
-		if len(constant) == 0 {
-			return display.Ellipsis(strings.Join(varyingParts, " "), width)
-		}
-		terms[constant[0]] = omitted
-		constant = constant[1:]
+	if text, fits := omitUntilFits(slices.Clone(line.terms), constant, width); fits {
+		return text
 	}
+	last := len(varying) - 1
+	if text, fits := omitUntilFits(parts, varying[:last], width); fits {
+		return text
+	}
+	return lastCharacters(parts[varying[last]], width)
 }
 
-// joinTerms joins terms, with one mark for each run of omitted ones.
+// mostFrequentFirst returns the indexes of a line's terms. Of equally frequent terms, the later one comes first.
+func (a abbreviator) mostFrequentFirst(line commandLine) []int {
+	order := make([]int, len(line.terms))
+	frequencies := make([]int, len(line.terms))
+	for i, term := range line.terms {
+		order[i] = i
+		frequencies[i] = a.frequency[[2]string{line.name, term}]
+	}
+	slices.SortFunc(order, func(i, j int) int { return cmp.Or(frequencies[j]-frequencies[i], j-i) })
+	return order
+}
+
+// omitUntilFits overwrites the terms at the given indexes, in order, until the joined terms fit the width.
+func omitUntilFits(terms []string, order []int, width int) (text string, fits bool) {
+	text = joinTerms(terms)
+	for _, i := range order {
+		if utf8.RuneCountInString(text) <= width {
+			break
+		}
+		terms[i] = omitted
+		text = joinTerms(terms)
+	}
+	return text, utf8.RuneCountInString(text) <= width
+}
+
+// joinTerms joins the terms that are not empty, with one mark for each run of omitted ones.
 func joinTerms(terms []string) string {
 	bothOmitted := func(a, b string) bool { return a == omitted && b == omitted }
-	return strings.Join(slices.CompactFunc(slices.Clone(terms), bothOmitted), " ")
+	shown := slices.DeleteFunc(slices.Clone(terms), func(term string) bool { return term == "" })
+	return strings.Join(slices.CompactFunc(shown, bothOmitted), " ")
 }
 
 // lastCharacters shortens a term to its end, which has the value of an option, or the name of a file.

@@ -26,8 +26,13 @@ func TestPrintGangs_TellsRunsApartIn80Columns(t *testing.T) {
 			{args: "train.py configs/experiments/scaling/january/small/with-a-long-file-name.yaml", want: "small"},
 			{args: "train.py configs/experiments/scaling/january/large/with-a-long-file-name.yaml", want: "large"},
 		},
+		"after another sweep": {
+			{args: "train.py --model mistral-small-24b-instruct --data the-stack-deduplicated --lr 1e-4"},
+			{args: "train.py --model llama-3-8b-instruct-extended --data fineweb-educational --lr 2e-4", want: "2e-4"},
+			{args: "train.py --model llama-3-8b-instruct-extended --data fineweb-educational --lr 3e-4", want: "3e-4"},
+		},
 		"among other runs": {
-			{args: "train.py --lr 1e-4", want: "python train.py --lr 1e-4"},
+			{args: "train.py --lr 1e-4", want: "--lr 1e-4"},
 			{args: "train.py --lr 1e-4 --seed 1"},
 			{args: "train.py --lr 1e-4 --seed 2"},
 			{args: "train.py --lr 1e-4 --some-rare-option value --another-rare-option value", want: "--lr 1e-4"},
@@ -58,7 +63,6 @@ func TestPrintGangs_TellsRunsApartIn80Columns(t *testing.T) {
 					t.Errorf("%s: row %d lacks %q, or is too long:\n%s", name, i, r.want, &out)
 				}
 			}
-			t.Log("\n" + out.String())
 		}
 	}
 }
