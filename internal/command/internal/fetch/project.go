@@ -36,7 +36,8 @@ func (d *Downloader) ProjectByID(ctx context.Context, c *client.Client, prefix, 
 	if g.Spec == nil || g.Spec.Overrides == nil || len(g.Spec.Overrides.Project)+len(g.Spec.Overrides.Files) == 0 {
 		return fmt.Errorf("%s was submitted without a project or files, so %s was not written", view.GroupID(g), path)
 	}
-	if err := writeDirectory(path, func(dir *os.Root) error { return writeUploads(ctx, c, g, dir) }); err != nil {
+	to := d.target(view.GroupID(g), path)
+	if err := to.writeDirectory(func(dir *os.Root) error { return writeUploads(ctx, c, g, dir) }); err != nil {
 		return err
 	}
 	fmt.Fprintf(d.Terminal.Out, "Wrote the project of %s to %s\n", view.GroupID(g), path)

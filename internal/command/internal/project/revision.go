@@ -24,12 +24,12 @@ type Revision struct {
 func FindRevision(ctx context.Context, dir string) *Revision {
 	r := &Revision{ctx: ctx}
 	root, err := realPath(dir)
-	if err != nil || !inRepository(root) { // Pack reports the error
+	if err != nil { // Pack reports the error
 		return r
 	}
-	top := root
-	for !isRepository(top) && top != filepath.Dir(top) {
-		top = filepath.Dir(top)
+	top := repositoryRoot(root)
+	if top == "" {
+		return r
 	}
 	r.prefix, _ = filepath.Rel(top, root) // both are absolute
 	r.checkout = sync.OnceValues(func() (*checkout, error) { return readCheckout(ctx, top, root) })
