@@ -26,6 +26,7 @@ func TestImages(t *testing.T) {
 	startJobspecsCluster(t).runSubtests(t,
 		subtest{name: "image", run: testGangImages},
 		subtest{name: "run", run: testRunInImage},
+		subtest{name: "cache", run: testCacheInImages},
 		subtest{name: "docker", run: testDockerIdioms},
 		subtest{name: "credentials", run: testGrantedCredentials})
 }
@@ -48,6 +49,7 @@ var jobspecSubtests = []subtest{
 	{name: "output", run: testCancelledJobKeepsItsOutput},
 	{name: "shards", run: testShardsResumeTheirOwnState},
 	{name: "project", run: testProjectsRunAsTenant},
+	{name: "cache", run: testUVReusesPackages},
 	{name: "mpi", run: testMPIAcrossLanes},
 	{name: "shape", run: testLaneOverrides},
 	{name: "head", run: testHeadWithWorkers},

@@ -154,7 +154,7 @@ var layers = []layer{
 		"plugins/driver/process", "plugins/driver/rsh", "plugins/driver/savedir", "plugins/driver/spot", "plugins/driver/task", "plugins/driver/topology",
 		"plugins/driver/keeper/checkpoints", "plugins/driver/keeper/gpus", "plugins/driver/keeper/hooks", "plugins/driver/keeper/launch", "plugins/driver/keeper/mask",
 		"plugins/driver/keeper/models", "plugins/driver/keeper/taskdir", "plugins/driver/spool", "plugins/driver/diskpressure", "plugins/driver/mountwatch", "plugins/driver/container",
-		"plugins/driver/laneport", "plugins/driver/localsave", "plugins/settings",
+		"plugins/driver/laneport", "plugins/driver/localsave", "plugins/driver/tenantcache", "plugins/settings",
 	}},
 	{name: "autoscaler plugins", uses: []string{"durations", "text", "client", "base"}, packages: []string{"plugins/autoscaler", "plugins/autoscaler/devtarget", "plugins/autoscaler/guard"}},
 	{name: "runners", uses: []string{"base"}, packages: []string{

@@ -100,6 +100,8 @@ var Driver = []Setting{
 	{Name: "disk_min_free_mib", Type: schema.Number, Implied: "a tenth of the file system, at most `2048`",
 		Doc: "The free space in Nomad's `alloc_dir` below which the node is under [disk pressure](../operate/nodes.md#disk-pressure), " +
 			"in MiB. The weights cache leaves a quarter more than this free. `0` disables both, and the check of inodes."},
+	{Name: "tenant_cache_max_mib", Type: schema.Number, Implied: "a fifth of the file system",
+		Doc: "The total size of the [tenants' caches](../operate/nodes.md#tenants-caches) in Nomad's `alloc_dir`, in MiB. `0` disables them."},
 	{Name: "alloc_dir", Type: schema.String, Implied: "that of the first lane",
 		Doc: "The absolute path of Nomad's `alloc_dir`. With it, the driver detects disk pressure even before its first lane."},
 	{Name: "partial_output_timeout", Type: schema.String, Default: PartialOutputTimeout,

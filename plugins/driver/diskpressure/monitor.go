@@ -39,6 +39,14 @@ type Monitor struct {
 // Watch sets the directory that holds the allocations. Nomad reveals it only with the first task.
 func (m *Monitor) Watch(dir string) { m.dir.Store(&dir) }
 
+// Dir returns the directory that holds the allocations, or "" if it is not known yet.
+func (m *Monitor) Dir() string {
+	if dir := m.dir.Load(); dir != nil {
+		return *dir
+	}
+	return ""
+}
+
 // Report returns the current pressure, or nil. It does not touch the disk.
 func (m *Monitor) Report() *linkpb.DiskPressure { return m.report.Load() }
 

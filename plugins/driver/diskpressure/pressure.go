@@ -19,6 +19,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/lane"
 	"github.com/gangd/gangd/plugins/driver/process"
 	"github.com/gangd/gangd/plugins/driver/spool"
+	"github.com/gangd/gangd/plugins/driver/tenantcache"
 )
 
 // By default, the minimum free space is a tenth of the file system, capped at these amounts.
@@ -120,7 +121,10 @@ func (v Volume) MeasurePressure(ctx context.Context, stateDir string) *linkpb.Di
 
 func (v Volume) examine(ctx context.Context, l level, stateDir string) *linkpb.DiskPressure {
 	report := v.report(l)
+	cacheGrowth := make(chan map[string]allocdir.Space)
+	go func() { cacheGrowth <- tenantcache.In(v.Dir).Growth(ctx) }()
 	consumers, failedUploads := measure(ctx, stateDir)
+	addGrowth(consumers, <-cacheGrowth)
 	if l.amountIn(failedUploads) > 0 {
 		report.Problem += "; failed uploads of files and logs hold " + l.format(l.amountIn(failedUploads))
 	}

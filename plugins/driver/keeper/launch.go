@@ -40,6 +40,7 @@ func (k *keeper) assemble(spawner *process.Spawner) []launch.Hook {
 		&hooks.Isolation{Spawner: spawner}, // keeps the pinned files visible, and sets the user for the later hooks
 		hooks.Overrides{AwaitStore: awaitStore},
 		hooks.Image{Spawner: spawner}, // adds the image's entrypoint and user to the program
+		hooks.TenantCache{Spawner: spawner},
 		hooks.Rendezvous{},
 		&hooks.MasterPort{},
 		&gpus.Hook{NVML: k.openNVML, Group: group, Warn: warn, Spawner: spawner, Root: "/"},

@@ -140,6 +140,8 @@ type Node struct {
 	IMEXChannels map[string]int `json:"imex_channels,omitempty"`
 	// DiskMinFreeMiB is nil for the default.
 	DiskMinFreeMiB *int64 `json:"disk_min_free_mib,omitempty"`
+	// NoTenantCache is true if tenant_cache_max_mib is 0.
+	NoTenantCache bool `json:"no_tenant_cache,omitempty"`
 	// MaxProcessesPerGPU is 0 for no limit.
 	MaxProcessesPerGPU int `json:"max_processes_per_gpu,omitempty"`
 	// StateDir contains the lanes' directories.

@@ -63,6 +63,8 @@ type nodeConfig struct {
 	AllocDir       string `codec:"alloc_dir"`
 	DiskMinFreeMiB *int64 `codec:"disk_min_free_mib"`
 
+	TenantCacheMaxMiB *int64 `codec:"tenant_cache_max_mib"`
+
 	PartialOutputTimeout string `codec:"partial_output_timeout"`
 
 	// These removed settings are decoded only to report them. See removedSchema.
@@ -86,7 +88,7 @@ func decodeNodeConfig(raw plugin.Config) (nodeConfig, error) {
 	errs := []error{lane.CheckStateDir(c.StateDir), c.gpuConfig().Validate(), checkDevices(c.Devices), checkRails(c.Rails), checkSpot(c.Spot), c.credentials().Validate()}
 	_, timeoutErr := c.uploadOutageTimeout()
 	_, channelsErr := parseIMEXChannels(c.IMEXChannels)
-	errs = append(errs, c.checkWeights(), c.checkPorts(), c.checkDisk(), timeoutErr, channelsErr)
+	errs = append(errs, c.checkWeights(), c.checkPorts(), c.checkDisk(), c.checkTenantCache(), timeoutErr, channelsErr)
 	for _, address := range c.GangdAddrs {
 		if _, _, err := net.SplitHostPort(address); err != nil {
 			errs = append(errs, fmt.Errorf("gangd_addrs: %q is not host:port: %w", address, err))
@@ -165,5 +167,6 @@ func (c nodeConfig) keeperSettings() lane.Node {
 		NVML:        c.NVML, MockNode: c.MockNode, MockGPUs: c.MockGPUs, FaultFile: c.FaultFile,
 		Devices: c.Devices, Rails: c.Rails, StateDir: c.StateDir, WeightsDir: c.WeightsDir, Ports: c.ports(), DiskMinFreeMiB: c.DiskMinFreeMiB,
 		MaxProcessesPerGPU: c.MaxProcessesPerGPU, IMEXChannels: channels,
+		NoTenantCache: c.TenantCacheMaxMiB != nil && *c.TenantCacheMaxMiB == 0,
 	}
 }

@@ -45,8 +45,10 @@ func (d *Driver) heartbeat(ctx context.Context, c nodeConfig, uploader *spool.Up
 	cache := d.startCache(ctx, c)
 	go d.watchDisk(ctx, c, func() {
 		spool.DropCopies(c.StateDir)
+		d.reclaimTenantCaches(c)
 		cache.Trim()
 	})
+	go d.sweepTenantCaches(ctx, c)
 	mounts := mountwatch.New()
 	go mounts.Run(ctx, d.log, func() { mailbox.Notify(d.changed) })
 	hello := func() *linkpb.NodeHello {

@@ -43,8 +43,9 @@ type LaneDraft struct {
 	Containers []*container.Container
 	// IsolationEnv holds default variables. It is nil until the lane is isolated.
 	IsolationEnv map[string]string
-	TempDirs     []string // the host's temporary directories that the lane has private versions of
-	HiddenDirs   []string // the host's directories that the lane must not see
+	TempDirs     []string          // the host's temporary directories that the lane has private versions of
+	HiddenDirs   []string          // the host's directories that the lane must not see
+	CacheDir     taskdir.OutputDir // the tenant's cache, to which the output may have links; zero without a cache
 	CgroupView   GPUView
 	Localities   map[int]Locality // keyed by local rank
 

@@ -189,6 +189,9 @@ func (d *RunDraft) linkTargets() []taskdir.OutputDir {
 	if path := d.IsolationEnv["TMPDIR"]; path != "" {
 		temp.Paths = append(temp.Paths, path)
 	}
+	if d.CacheDir.Base != "" {
+		dirs = append(dirs, d.CacheDir)
+	}
 	return append(dirs, temp)
 }
 
