@@ -103,6 +103,8 @@ var rankVariables = []struct{ names, scope, doc string }{
 			"A gang's own image gets only `HOME`, from its `/etc/passwd`."},
 	{"TMPDIR", "",
 		"A directory that is private to the lane, unless the template sets the variable or has a `launcher`. Containers use their `/tmp`."},
+	{"XDG_CACHE_HOME", "",
+		"The [tenant's cache](jobs.md#the-cache) on the node, in a lane that serves one tenant. Further variables make other tools use it."},
 	{"GLOO_SOCKET_IFNAME", "",
 		"The network interface with the node's `advertise_addr`, unless the variable is set or the ranks run in the template's `image`."},
 	{"GANGD_PRIVATE_NETWORK NCCL_SOCKET_IFNAME", "",

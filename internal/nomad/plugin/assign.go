@@ -45,6 +45,9 @@ func assign(target reflect.Value, value any, path string) error {
 		return assignMap(target, value, path)
 	case reflect.Slice:
 		return assignSlice(target, value, path)
+	case reflect.Pointer: // distinguishes a zero from an omitted value
+		target.Set(reflect.New(target.Type().Elem()))
+		return assign(target.Elem(), value, path)
 	case reflect.Interface:
 		if target.NumMethod() == 0 {
 			target.Set(reflect.ValueOf(value))
