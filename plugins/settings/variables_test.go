@@ -80,7 +80,7 @@ var rankVariables = []struct{ names, scope, doc string }{
 	{"NVIDIA_VISIBLE_DEVICES", "",
 		"The UUIDs of the member's GPUs, in the order of `LOCAL_RANK`."},
 	{"CUDA_VISIBLE_DEVICES CUDA_DEVICE_ORDER", "",
-		"The same GPUs, in the format that `visible_devices` selects, and `PCI_BUS_ID`. A template cannot change these or " +
+		"The same GPUs, in the format that `visible_devices` selects, and `TRITON_HOME|UV_PROJECT_ENVIRONMENT|XDG_DATA_HOME|PCI_BUS_ID`. A template cannot change these or " +
 			"`NVIDIA_VISIBLE_DEVICES`."},
 	{"GANGD_RDMA_PORTS", "",
 		"The rank's nearest InfiniBand, RoCE or EFA ports, such as `mlx5_3:1`. It is unset if there are none, or if the driver " +
@@ -104,7 +104,11 @@ var rankVariables = []struct{ names, scope, doc string }{
 	{"TMPDIR", "",
 		"A directory that is private to the lane, unless the template sets the variable or has a `launcher`. Containers use their `/tmp`."},
 	{"XDG_CACHE_HOME", "",
-		"The [tenant's cache](jobs.md#the-cache) on the node, in a lane that serves one tenant. Further variables make other tools use it."},
+		"The [tenant's cache](jobs.md#the-cache) on the node, in a lane that serves one tenant."},
+	{"TRITON_CACHE_DIR TORCHINDUCTOR_CACHE_DIR TORCH_EXTENSIONS_DIR UV_PYTHON_INSTALL_DIR UV_LINK_MODE HF_TOKEN_PATH", "",
+		"Defaults that adapt these tools to the tenant's cache."},
+	{"HF_HOME TORCH_HOME PIP_CACHE_DIR UV_CACHE_DIR", "",
+		"Directories in the tenant's cache, if `XDG_CACHE_HOME` stays in a home directory that has other tools' files."},
 	{"GLOO_SOCKET_IFNAME", "",
 		"The network interface with the node's `advertise_addr`, unless the variable is set or the ranks run in the template's `image`."},
 	{"GANGD_PRIVATE_NETWORK NCCL_SOCKET_IFNAME", "",
