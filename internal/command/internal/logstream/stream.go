@@ -49,6 +49,8 @@ type Streams struct {
 	query   client.LogQuery
 	gangs   map[string]*logStream
 	running sync.WaitGroup
+	// lastEnded is the stream of the gang whose end was observed last.
+	lastEnded *logStream
 	// RetryOutages makes a stream retry during an outage for as long as its gang runs, and for finalLogsTimeout
 	// afterwards. The caller must detect an agent that stays unavailable.
 	RetryOutages bool
@@ -58,6 +60,10 @@ type Streams struct {
 type logStream struct {
 	// started is closed once the gang has reached the selected attempt. ended is closed once the gang has ended.
 	started, ended chan struct{}
+	// done is closed once the stream has delivered everything.
+	done chan struct{}
+	// previous, if set, must be done before this stream delivers anything. It is set before started is closed.
+	previous *logStream
 }
 
 // NewStreams returns Streams that read the lines that query selects.
@@ -94,9 +100,10 @@ func (s *Streams) StartNow(ctx context.Context, id string, deliver func(Delivery
 }
 
 func (s *Streams) add(ctx context.Context, id string, first client.LogQuery, deliver func(Delivery)) *logStream {
-	stream := &logStream{started: make(chan struct{}), ended: make(chan struct{})}
+	stream := &logStream{started: make(chan struct{}), ended: make(chan struct{}), done: make(chan struct{})}
 	s.gangs[id] = stream
 	s.running.Go(func() {
+		defer close(stream.done)
 		select {
 		case <-stream.started:
 		case <-stream.ended:
@@ -104,6 +111,9 @@ func (s *Streams) add(ctx context.Context, id string, first client.LogQuery, del
 		}
 		if !isClosed(stream.started) {
 			return
+		}
+		if stream.previous != nil {
+			<-stream.previous.done
 		}
 		if err := s.read(ctx, id, first, stream.ended, deliver); err != nil && ctx.Err() == nil {
 			deliver(Delivery{Gang: id, Err: err})
@@ -113,6 +123,9 @@ func (s *Streams) add(ctx context.Context, id string, first client.LogQuery, del
 }
 
 // Observe wakes the streams of gangs that have started or ended. Only one goroutine may call it.
+//
+// Several elements of an array can run between two calls. If the array runs one element at a time, their logs are
+// delivered in the order of gangs, instead of concurrently.
 func (s *Streams) Observe(gangs ...client.Gang) {
 	for _, g := range gangs {
 		stream := s.gangs[g.ID]
@@ -120,10 +133,16 @@ func (s *Streams) Observe(gangs ...client.Gang) {
 			continue
 		}
 		if HasAttempt(g, s.query.Attempt) && !isClosed(stream.started) {
+			if g.Array != nil && g.Array.MaxParallel == 1 {
+				stream.previous = s.lastEnded
+			}
 			close(stream.started)
 		}
 		if g.State.Terminal() && !isClosed(stream.ended) {
 			close(stream.ended)
+			if isClosed(stream.started) {
+				s.lastEnded = stream
+			}
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -46,6 +47,40 @@ func TestStreams_RetryAnOutageWhileTheGangRuns(t *testing.T) {
 	})
 	streams.Wait()
 	if want := []string{"before", "retrying", "after next"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestStreams_KeepTheOrderOfAnArrayThatRunsOneAtATime(t *testing.T) {
+	// The first element's log takes the most requests, so concurrent streams would finish in another order.
+	var firstPages atomic.Int32
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		more := strings.Contains(r.URL.Path, "sweep-1") && firstPages.Add(1) < 20
+		_ = json.NewEncoder(w).Encode(client.LogPage{Cursor: "next", More: more, Complete: !more})
+	}))
+	defer server.Close()
+	c, err := client.New(client.Config{Address: server.URL})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	want := []string{"sweep-1", "sweep-2", "sweep-3"}
+	delivered := make(chan string, 100)
+	streams := NewStreams(c, NewLimits(), client.LogQuery{Attempt: 1})
+	var ended []client.Gang
+	for _, id := range want {
+		streams.Start(t.Context(), client.Gang{ID: id, State: client.Queued}, func(d Delivery) { delivered <- d.Gang })
+		ended = append(ended, client.Gang{ID: id, State: client.Succeeded, Attempt: 1, Array: &client.ArrayElement{MaxParallel: 1}})
+	}
+	streams.Observe(ended...)
+	streams.Wait()
+	close(delivered)
+	var got []string
+	for id := range delivered {
+		got = append(got, id)
+	}
+	got = slices.Compact(got)
+	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
