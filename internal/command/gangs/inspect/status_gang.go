@@ -103,6 +103,7 @@ func (cmd *StatusCommand) showGangByID(ctx context.Context, t *terminal.Terminal
 	}
 	t.Section("Attempts", attemptTable(g, cmd.verbose))
 	logstream.ShowTraceback(ctx, t, c, g, logstream.FormatFailure)
+	t.Section("Hint", logstream.FailureHint(ctx, c, g))
 	t.Section("Output", strings.Join(view.OutputNotes(g), "\n"))
 	if text := view.FinalCheckpointText(t, g); text != "" {
 		t.Section("Final checkpoint", "It "+text)

@@ -168,6 +168,8 @@ type update struct {
 	notice string
 	// note is a status line that does not report a change of state.
 	note string
+	// hint explains the failure of the gang, if it has ended.
+	hint string
 	// page is the next part of the log of the gang or array element id.
 	page *client.LogPage
 	// logsErr is the reason why the logs ended early.
@@ -201,6 +203,9 @@ func (f *Follower) watch(ctx context.Context, g client.Gang, updates chan<- upda
 			failure.report(ctx, f.Client, u.array.Gangs, send)
 		case u.Gang != nil:
 			failure.report(ctx, f.Client, []client.Gang{*u.Gang}, send)
+		}
+		if u.Gang != nil && !f.quiet {
+			u.hint = logstream.FailureHint(ctx, f.Client, *u.Gang)
 		}
 		send(u)
 	}
@@ -257,6 +262,9 @@ func (f *Follower) apply(u update) bool {
 	if g.State.Terminal() {
 		g.ended = true
 		f.PrintOutcome(g.Gang)
+		if u.hint != "" {
+			f.print("    hint      %s", strings.ReplaceAll(u.hint, "\n", "\n              "))
+		}
 		return true
 	}
 	if current := phaseOf(g.Gang); current != g.printedPhase {
