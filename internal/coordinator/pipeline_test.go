@@ -261,3 +261,28 @@ func TestArray_BurstOfEndedElementsWaitsForTheArchive(t *testing.T) {
 		t.Errorf("%d gangs are left", n)
 	}
 }
+
+func TestAfterAny_PassesOnlyTheInputsOfElementsThatSucceeded(t *testing.T) {
+	w := warmWorld(t, 2, 2, 2)
+	ended := gang.Dependency{Gang: "a", AnyOutcome: true}
+	ids := w.submitAll(stageSpec("a", "0-2%1"),
+		stageSpec("some", "", gang.Dependency{Gang: "a", Input: "runs"}, ended),
+		stageSpec("none", "", ended, gang.Dependency{Gang: "a[1]", Input: "runs"}),
+		stageSpec("strict", "", gang.Dependency{Gang: "a", Input: "runs"}, gang.Dependency{Gang: "some", AnyOutcome: true}))
+	w.send(msg.CancelRequest{ID: ids[1]})
+	w.failOver()
+	for id, want := range map[gang.ID][]string{ids[3]: {"0", "2"}, ids[4]: nil} {
+		w.awaitSuccess(id)
+		parts, exists := w.core.gangs.PipelineRun(w.core.gangs.Get(id)).Inputs["runs"]
+		var elements []string
+		for _, part := range parts {
+			elements = append(elements, part.Element)
+		}
+		if !exists || !slices.Equal(elements, want) {
+			t.Errorf("%s has the elements %q, want %q; its input exists: %v", id, elements, want, exists)
+		}
+	}
+	if state := w.ended[ids[5]]; state != gang.Cancelled {
+		t.Errorf("a gang whose input is not in after_any is %q, want cancelled", state)
+	}
+}

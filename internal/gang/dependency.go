@@ -18,7 +18,8 @@ type Dependency struct {
 	// Gang identifies the gang or array to wait for. A user submits a name or an ID, with an optional subscript [N]
 	// or [i]. When the leader accepts the dependent gang, it replaces that with the ID of a gang or a whole array.
 	Gang string `json:"gang"`
-	// AnyOutcome means that a failure or a cancellation satisfies the dependency too.
+	// AnyOutcome means that a failure or a cancellation satisfies the dependency too. An input then receives only the
+	// output of the gangs that succeeded.
 	AnyOutcome bool `json:"any_outcome,omitempty"`
 	// Input names the input in which the dependent gang receives the output of Gang. It is empty if no output is passed.
 	Input string `json:"input,omitempty"`
@@ -66,6 +67,15 @@ func (d Dependency) Attribute() string {
 		return "after_any"
 	}
 	return "after"
+}
+
+// AcceptsAnyOutcome reports whether the dependency d of s is satisfied by a failure or a cancellation. An input is if
+// after_any also names its gang, or that gang's whole array.
+func (s *Spec) AcceptsAnyOutcome(d Dependency) bool {
+	covers := func(other Dependency) bool {
+		return other.AnyOutcome && (other.Gang == d.Gang || other.Gang == d.Target())
+	}
+	return d.AnyOutcome || d.Input != "" && slices.ContainsFunc(s.After, covers)
 }
 
 // InPipeline reports whether s is an array or has dependencies.

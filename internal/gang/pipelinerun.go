@@ -7,7 +7,10 @@ const MaxInputParts = 2 * MaxArraySize
 
 // PipelineRun holds what a keeper needs to run an array element, or a gang that receives the output of other gangs.
 type PipelineRun struct {
-	Array  *ArrayElement          `json:"array,omitempty"`
+	Array *ArrayElement `json:"array,omitempty"`
+	// ArrayIndexes lists all indexes of the array, in the syntax of ParseArray.
+	ArrayIndexes string `json:"array_indexes,omitempty"`
+	// Inputs holds the parts of each input. An input without parts is an empty directory.
 	Inputs map[string][]InputPart `json:"inputs,omitempty"`
 }
 

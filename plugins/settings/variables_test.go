@@ -65,6 +65,8 @@ var rankVariables = []struct{ names, scope, doc string }{
 	{"GANGD_GIT_COMMIT GANGD_GIT_MODIFIED", perGang,
 		"The [git commit](../guides/gangs.md#what-a-gang-records) of the gang's project, and `1` if the project differs from it, or " +
 			"else `0`. Without a commit, they are unset, or for a runner empty."},
+	{"SLURM_ARRAY_JOB_ID SLURM_ARRAY_TASK_ID SLURM_ARRAY_TASK_COUNT SLURM_ARRAY_TASK_MIN SLURM_ARRAY_TASK_MAX SLURM_ARRAY_TASK_STEP", onlyPrograms,
+		"In an array, as [in Slurm](../start/slurm.md#variables). The gang's `env` can override them."},
 	{"GANGD_PORT_label", "",
 		"The number of one of the gang's `ports`."},
 	{"GANGD_MODEL", "",

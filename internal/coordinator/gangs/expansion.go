@@ -108,15 +108,17 @@ func (g *Gang) elements() []*Gang {
 
 // resolveDependencies replaces the references in a gang's dependencies with IDs, and blocks the gang if it has any.
 func (e *Expansion) resolveDependencies(g *Gang) error {
-	g.spec.After = slices.Clone(g.spec.After)
+	resolved := slices.Clone(g.spec.After)
 	for i, d := range g.spec.After {
 		id, err := e.resolve(g, d)
 		if err != nil {
 			return err
 		}
-		g.spec.After[i].Gang = string(id)
+		resolved[i].Gang = string(id)
+		resolved[i].AnyOutcome = g.spec.AcceptsAnyOutcome(d)
 		g.rec.Blocked = true
 	}
+	g.spec.After = resolved
 	return nil
 }
 

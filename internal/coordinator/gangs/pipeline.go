@@ -169,7 +169,7 @@ func (x *Index) BlockedCode(g *Gang) client.WaitCode {
 	return client.WaitArrayLimit
 }
 
-// CheckInputs returns an error if the dependencies of g, which have succeeded, cannot supply its inputs.
+// CheckInputs returns an error if the dependencies of g, which are met, cannot supply its inputs.
 func (x *Index) CheckInputs(g *Gang) error {
 	parts := 0
 	for _, d := range g.spec.After {
@@ -180,7 +180,7 @@ func (x *Index) CheckInputs(g *Gang) error {
 		if !group.complete() {
 			return lostDependency(d)
 		}
-		for _, source := range group.gangs {
+		for _, source := range x.inputSources(d) {
 			kind := "output"
 			object := source.rec.Artifact
 			n := max(1, len(source.rec.Outputs))
@@ -205,17 +205,29 @@ func (x *Index) CheckInputs(g *Gang) error {
 	return nil
 }
 
+// inputSources returns the gangs whose output an input receives: those of the dependency that have succeeded.
+func (x *Index) inputSources(d gang.Dependency) []*Gang {
+	var sources []*Gang
+	for _, source := range x.Elements(gang.ID(d.Gang)) {
+		if source.rec.State == gang.Succeeded {
+			sources = append(sources, source)
+		}
+	}
+	return sources
+}
+
 // PipelineRun returns the array index and inputs of a gang, or nil if it has neither.
 func (x *Index) PipelineRun(g *Gang) *gang.PipelineRun {
 	if g.rec.Array == nil && !g.spec.HasInputsFromDependencies() {
 		return nil
 	}
-	run := &gang.PipelineRun{Array: g.rec.Array, Inputs: make(map[string][]gang.InputPart)}
+	run := &gang.PipelineRun{Array: g.rec.Array, ArrayIndexes: g.spec.Array, Inputs: make(map[string][]gang.InputPart)}
 	for _, d := range g.spec.After {
 		if d.Input == "" {
 			continue
 		}
-		for _, source := range x.Elements(gang.ID(d.Gang)) {
+		run.Inputs[d.Input] = nil // the input exists even if no gang has succeeded
+		for _, source := range x.inputSources(d) {
 			element := ""
 			if source.rec.ID != gang.ID(d.Gang) {
 				element = strconv.Itoa(source.rec.Array.Index)
@@ -240,7 +252,7 @@ func (x *Index) KeeperProtocol(id gang.ID) int {
 		if d.Input == "" || d.Thumbnail {
 			continue
 		}
-		for _, source := range x.Elements(gang.ID(d.Gang)) {
+		for _, source := range x.inputSources(d) {
 			minProtocol = max(minProtocol, source.rec.InputProtocol())
 		}
 	}

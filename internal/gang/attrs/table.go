@@ -132,7 +132,8 @@ func (d *Draft) Attributes() []Attribute {
 			Doc: "The [gangs](#dependencies) that must succeed before this one starts. If one fails or is cancelled, this gang ends in " +
 				"the same way."},
 		{Name: "after_any", Form: List, Set: d.dependencySetter(true),
-			Doc: "The [gangs](#dependencies) that must end, in any state, before this one starts."},
+			Doc: "The [gangs](#dependencies) that must end, in any state, before this one starts. If `inputs` names them too, it " +
+				"gets the output of those that succeeded."},
 		{Name: "inputs", Form: Pairs, Set: d.addInputs,
 			Doc: "Like `after`, but by name, such as `{ video = \"draft\" }`. Each gang's output is downloaded to `$GANGD_INPUT_DIR/NAME` " +
 				"before the ranks start. Together they can have 2,048 outputs, one for each array element and member."},

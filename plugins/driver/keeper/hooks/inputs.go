@@ -103,6 +103,9 @@ func fetchFiles(ctx context.Context, run *linkpb.Run, d *launch.LaneDraft) error
 func fetchOutputs(ctx context.Context, run *linkpb.Run, task taskdir.Dir, inputs map[string][]gang.InputPart) error {
 	byPath := make(map[string][]gang.InputPart)
 	for name, parts := range inputs {
+		if len(parts) == 0 {
+			byPath[name] = nil
+		}
 		for _, part := range parts {
 			inputPath := path.Join(name, part.Element)
 			byPath[inputPath] = append(byPath[inputPath], part)
@@ -142,7 +145,11 @@ func fetchEach[T any](ctx context.Context, run *linkpb.Run, dir *os.Root, items 
 }
 
 // fetchInput downloads the output of one gang: a single file, or a directory that is merged from parts.
+// Without parts, it creates an empty directory.
 func fetchInput(ctx context.Context, store *blob.Store, input []gang.InputPart, dir *os.Root, inputPath string) error {
+	if len(input) == 0 {
+		return dir.MkdirAll(inputPath, 0o755)
+	}
 	if first := input[0]; !first.Directory && first.Source == nil {
 		if err := dir.MkdirAll(path.Dir(inputPath), 0o755); err != nil {
 			return err

@@ -47,8 +47,10 @@ func dependentRun(t *testing.T) (*linkpb.Run, string) {
 		}
 	}
 	return &linkpb.Run{Gang: "b", Attempt: 1, BlobUrl: "file://" + dir, Pipeline: gang.Encode(gang.PipelineRun{
-		Array:  &gang.ArrayElement{Index: 4},
-		Inputs: map[string][]gang.InputPart{"one": file.InputParts(false, ""), "many": file.InputParts(false, "7"), "model": directory.InputParts(false, "")},
+		Array: &gang.ArrayElement{Index: 4},
+		Inputs: map[string][]gang.InputPart{
+			"one": file.InputParts(false, ""), "many": file.InputParts(false, "7"), "model": directory.InputParts(false, ""), "none": nil,
+		},
 	})}, filepath.Join(dir, last.Key)
 }
 
@@ -65,6 +67,9 @@ func TestInputs_IncludeOutputsOfDependencies(t *testing.T) {
 		if info, _ := os.Stat(filepath.Join(dir, name)); l.user != nil && int(info.Sys().(*syscall.Stat_t).Uid) != l.user.UID {
 			t.Errorf("%s does not belong to the runner", name)
 		}
+	}
+	if entries, err := os.ReadDir(filepath.Join(dir, "none")); err != nil || len(entries) > 0 {
+		t.Errorf("an input without parts has %v, %v; want an empty directory", entries, err)
 	}
 	if got := order.Inputs["model"]; got != filepath.Join(dir, "model") || env["GANGD_ARRAY_INDEX"] != "4" {
 		t.Errorf("the order has the input %q and the environment %v", got, env)

@@ -74,6 +74,7 @@ func (d *RunDraft) defaultEnv() map[string]string {
 		env["TORCHELASTIC_MAX_RESTARTS"] = "0"
 		env["TORCHELASTIC_USE_AGENT_STORE"] = "False"
 		env["TORCH_NCCL_ASYNC_ERROR_HANDLING"] = "1"
+		maps.Copy(env, slurmArrayEnv(d.Pipeline))
 	}
 	return env
 }
