@@ -110,6 +110,8 @@ func testRunCommands(t *testing.T, c *testCluster) {
 		{"a model", func(e engineer) { e.testModel(c.with(e.t)) }},
 		{"an array", engineer.testArray},
 		{"the same command works twice", engineer.testSameCommandTwice},
+		{"a Slurm sweep feeds the next stage", engineer.testSlurmSweep},
+		{"another node's save gets a hint", engineer.testHintsAtAnotherNodesSave},
 		{"a crash keeps the last save", engineer.testKeepsLastSave},
 		{"a lost member is retried", engineer.testRetriesLostMember},
 		{"Ctrl-C cancels", engineer.testCtrlCCancels},

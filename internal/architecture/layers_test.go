@@ -98,6 +98,7 @@ var layers = []layer{
 	// The command line. Package command has a map.
 	{name: "CLI basics", isolated: true, packages: []string{
 		"command/internal/buildinfo", "command/internal/credential", "command/internal/destination", "command/internal/display", "command/internal/exit", "command/internal/gangrequest",
+		"command/internal/slurm",
 	}, uses: []string{"text", "model", "client", "config"}},
 	{name: "CLI terminal", isolated: true, packages: []string{
 		"command/internal/checkpointdir", "command/internal/project", "command/internal/runfile", "command/internal/terminal",

@@ -71,6 +71,9 @@ func (cmd *Command) Flags(t *terminal.Terminal, flags *flag.FlagSet) {
 func (cmd *Command) Run(ctx context.Context, t *terminal.Terminal, argv []string) int {
 	cmd.program = t
 	cmd.status = t.OnStderr()
+	if code := cmd.preflight(ctx, argv); code != exit.OK {
+		return code
+	}
 	if cmd.printFile {
 		return cmd.print(argv)
 	}

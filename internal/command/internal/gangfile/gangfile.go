@@ -65,7 +65,7 @@ func Load(ctx context.Context, t *terminal.Terminal, path string, vars *Inputs, 
 		f.Specs, err = parse(path, f.resolved)
 	}
 	if err == nil {
-		return f, exit.OK
+		return f, f.checkSlurm(t, path)
 	}
 	fmt.Fprintln(t.Err, err)
 	if errors.As(err, new(*gang.RefusedError)) {

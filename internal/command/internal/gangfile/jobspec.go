@@ -58,7 +58,7 @@ func loadJobspec(ctx context.Context, t *terminal.Terminal, path string, src []b
 		return f, exit.Refused
 	}
 	PrintFindings(t, path, "note: ", translated.Notes)
-	return f, exit.OK
+	return f, f.checkSlurm(t, path)
 }
 
 // printJobspecErrors prints the errors in a translated gang at their origin in the job.

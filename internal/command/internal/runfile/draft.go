@@ -78,7 +78,7 @@ func (o *Options) placementAttributes() object {
 	for _, name := range slices.Sorted(maps.Keys(o.counts)) {
 		out.set(name, *o.counts[name])
 	}
-	out.setList("after", o.after)
+	o.setDependencies(&out)
 	out.setMap("labels", o.labels)
 	return out
 }

@@ -42,11 +42,12 @@ type Options struct {
 	// by the attribute's name.
 	texts   map[string]*string
 	counts  map[string]*int
-	after   []string
 	env     map[string]string
 	secrets map[string]string
 	labels  map[string]string
 	volumes []gang.Volume
+
+	dependencies []dependency
 }
 
 // textOptions lists the options that copy a string to an attribute, in the order in which the gang file shows them.
@@ -93,7 +94,7 @@ func NewOptions(flags *flag.FlagSet, getenv func(string) string) *Options {
 	flags.Func("gpus-per-node", "Use `N` GPUs on each node. Default: as many as fit.", parsePositive(&o.gpusPerNode))
 	flags.StringVar(&o.nodes, "nodes", "", "Spread the GPUs over `N` nodes. An operator can instead list the nodes' names, with commas.")
 	flags.StringVar(&o.imageUser, "image-auth", "", "Pull the image as this `USER`, with the password in "+PasswordVariable+".")
-	flags.Func("after", "Start after the gang or array `ID` has succeeded. May be repeated.", o.addDependency)
+	o.declareDependencies(flags)
 	flags.Func("env", "Set a variable, as `NAME=VALUE`. NAME alone copies your own. May be repeated.", o.addVariable)
 	flags.Func("secret-env", "Copy your variable `NAME` as a secret, which gangd never shows. May be repeated.", o.addSecret)
 	flags.Func("label", "Add a label, as `KEY=VALUE`. May be repeated.", o.addLabel)
@@ -128,11 +129,6 @@ func (o *Options) declareCount(flags *flag.FlagSet, attribute, usage string) {
 
 func (o *Options) addInclude(path string) error {
 	o.Include = append(o.Include, path)
-	return nil
-}
-
-func (o *Options) addDependency(id string) error {
-	o.after = append(o.after, id)
 	return nil
 }
 
@@ -196,6 +192,8 @@ func (o *Options) HasDefaultTemplate() bool { return *o.texts["template"] == Def
 // optionName returns the name of the flag that sets an attribute.
 func optionName(attribute string) string {
 	switch attribute {
+	case "inputs":
+		return "input"
 	case "labels":
 		return "label"
 	case "volumes":

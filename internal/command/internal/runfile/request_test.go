@@ -17,6 +17,8 @@ import (
 // optionSamples has values for each option of "gangd run" that describes the gang.
 var optionSamples = map[string]struct{ valid, invalid []string }{
 	"after":         {[]string{"prep-3o0im9bc", "sweep-3o0im9bc[2]"}, []string{"", "No Gang"}},
+	"after-any":     {[]string{"sweep-3o0im9bc"}, []string{"No Gang"}},
+	"input":         {[]string{"runs=sweep-3o0im9bc", "poster=prep-3o0im9bc.thumbnail"}, []string{"Runs=sweep-3o0im9bc"}},
 	"array":         {[]string{"0-3", "0-99%10", ""}, []string{"many"}},
 	"checkpoint":    {valid: []string{"true", "false"}},
 	"cpu":           {[]string{"9000"}, []string{"0", "-1"}},

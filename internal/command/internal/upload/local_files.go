@@ -29,6 +29,9 @@ type LocalFiles struct {
 	Files    map[string]localFile // keyed by upload ID
 	Projects []project.Archive
 
+	// projectDirs holds the directory of each entry of Projects.
+	projectDirs []string
+
 	finder *credential.Finder
 	// named holds the files that are listed individually, and are therefore uploaded on purpose.
 	named                              []os.FileInfo
@@ -91,6 +94,7 @@ func (l *LocalFiles) ResolveAll(ctx context.Context, t *terminal.Terminal, path 
 		}
 		l.projectCredentials = append(l.projectCredentials, archive.Credentials...)
 		l.Projects = append(l.Projects, archive)
+		l.projectDirs = append(l.projectDirs, l.locate(dir))
 		ids[key] = archive.IDs()
 		return ids[key], nil
 	})
