@@ -138,7 +138,7 @@ func (c *testCluster) testRefusesImpossibleGangs() {
 		{gangFile("wide", shape(32, 8, inOneLeaf), briefParams), "gpus: 32 as 4 x 8 need 4 nodes with 8 GPUs each in one leaf, and no leaf has more than 2"},
 		{gangFile("level", shape(8, 8, "topology {\n require = \"rack\"\n}"), briefParams), `the cluster has no level "rack"`},
 		{gangFile("tier", shape(8, 8, `tier = "gold"`), briefParams), `tier: "gold" is not configured; valid tiers are interactive, production, background`},
-		{withTemplate("wan", gangFile("template", shape(8, 8), briefParams)), `Nomad has no job "wan": register it with ` + "`nomad job run`"},
+		{withTemplate("wan", gangFile("template", shape(8, 8), briefParams)), `Nomad has no job "wan"; an operator can register it with ` + "`nomad job run`"},
 	} {
 		c.requireContains(c.requireExit(1, "gangd", "submit", "-detach", c.writeFile("refused.hcl", bad.text)), bad.words)
 		response := c.post("/v1/gangs", bad.text)

@@ -108,6 +108,8 @@ func testRunCommands(t *testing.T, c *testCluster) {
 		{"exit codes", engineer.testExitCodes},
 		{"a setup", engineer.testSetup},
 		{"a model", func(e engineer) { e.testModel(c.with(e.t)) }},
+		{"the remedies in refusals work", engineer.testAgentsRemedies},
+		{"files replace artifacts", engineer.testFilesReplaceArtifacts},
 		{"an array", engineer.testArray},
 		{"the same command works twice", engineer.testSameCommandTwice},
 		{"a Slurm sweep feeds the next stage", engineer.testSlurmSweep},

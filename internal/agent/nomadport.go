@@ -58,7 +58,9 @@ func templateError(err error) error {
 		return classifiedError{err, msg.ErrGangDenied}
 	case errors.Is(err, nomad.ErrVolumeDenied):
 		return classifiedError{err, msg.ErrTemplateDenied}
-	case errors.Is(err, nomad.ErrNoTemplate) || errors.As(err, &invalid):
+	case errors.Is(err, nomad.ErrNoTemplate):
+		return classifiedError{err, msg.ErrTemplateMissing}
+	case errors.As(err, &invalid):
 		return classifiedError{err, msg.ErrTemplate}
 	}
 	return err

@@ -52,7 +52,7 @@ func problemOf(err error) *rest.Problem {
 		return &rest.Problem{Status: http.StatusForbidden, Code: client.CodeForbidden, Param: "id", Message: err.Error()}
 	case errors.As(err, &tooLarge):
 		return &rest.Problem{Status: http.StatusRequestEntityTooLarge, Code: client.CodeTooLarge,
-			Message: fmt.Sprintf("the request body exceeds %d bytes: put large inputs in the blob store, or split the submission", tooLarge.Limit)}
+			Message: fmt.Sprintf("the request body exceeds %d bytes: upload large inputs as files, or split the submission", tooLarge.Limit)}
 	case deniedProblem(err) != nil:
 		return deniedProblem(err)
 	case registryProblem(err) != nil:

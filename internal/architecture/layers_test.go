@@ -56,7 +56,7 @@ var layers = []layer{
 	{name: "client", uses: []string{"durations", "tunnel"}, packages: []string{"gangd/client"}, libraries: []string{"github.com/cenkalti/backoff/v5", "github.com/coder/websocket", "github.com/coder/websocket/wsjson"}},
 
 	// Libraries.
-	{name: "text", packages: []string{"safetext", "textfile"}},
+	{name: "text", packages: []string{"safetext", "spelling", "textfile"}},
 	{name: "base", uses: []string{"durations", "model"}, packages: []string{
 		"auth/audit", "auth/connlimit", "auth/tlsconfig", "auth/tokens",
 		"mailbox", "retry", "timeline", "node/devfiles", "node/gpu", "node/gpulist", "node/portrange", "node/runner", "nomad/taskconfig", "store/dirtar", "store/logfile",
@@ -103,6 +103,7 @@ var layers = []layer{
 	{name: "CLI terminal", isolated: true, packages: []string{
 		"command/internal/checkpointdir", "command/internal/project", "command/internal/runfile", "command/internal/terminal",
 	}, uses: []string{"text", "model", "client", "base", "config", "CLI basics"}},
+	{name: "CLI program checks", packages: []string{"command/internal/program"}, uses: []string{"text", "model", "jobspec", "CLI terminal"}},
 	{name: "CLI views", isolated: true, packages: []string{
 		"command/internal/connect", "command/internal/execsession", "command/internal/imageimport", "command/internal/view",
 	}, uses: []string{"text", "model", "queries", "scheduler", "client", "base", "dev cluster", "CLI basics", "CLI terminal"}},
@@ -114,13 +115,13 @@ var layers = []layer{
 	}, uses: []string{"durations", "model", "client", "base", "config", "CLI basics", "CLI terminal", "CLI views", "CLI framework"}},
 	{name: "CLI gang files", isolated: true, packages: []string{
 		"command/internal/gangfile",
-	}, uses: []string{"model", "client", "config", "jobspec", "CLI basics", "CLI terminal", "CLI views", "CLI framework", "CLI operations"}},
+	}, uses: []string{"model", "client", "config", "jobspec", "CLI basics", "CLI terminal", "CLI program checks", "CLI views", "CLI framework", "CLI operations"}},
 	{name: "commands", isolated: true, packages: []string{
 		"command/gangs/control", "command/gangs/download", "command/gangs/inspect", "command/gangs/logs", "command/gangs/remote", "command/gangs/run", "command/gangs/submit",
 		"command/cluster", "command/clustercheck", "command/models", "command/moderate", "command/server", "command/simulation", "command/tenants", "command/version",
 	}, uses: []string{
 		"durations", "sockets", "tunnel", "text", "model", "queries", "scheduler", "video", "client", "base", "config", "jobspec", "replay", "api", "video service", "simulator", "agent", "dev cluster",
-		"CLI basics", "CLI terminal", "CLI views", "CLI framework", "CLI operations", "CLI gang files",
+		"CLI basics", "CLI terminal", "CLI program checks", "CLI views", "CLI framework", "CLI operations", "CLI gang files",
 	}},
 	{name: "command", packages: []string{"command"}, uses: []string{"text", "client", "CLI basics", "CLI terminal", "CLI framework", "commands"}},
 	{name: "CLI test fixtures", packages: []string{"command/internal/commandtest"}, uses: []string{"text", "model", "client", "CLI terminal"}},

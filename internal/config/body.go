@@ -104,7 +104,7 @@ func (r *bodyReader) read(body hcl.Body, attributes []attribute, blocks ...block
 	if len(diags) > 0 {
 		_, _, known := body.PartialContent(schema)
 		for _, unknown := range diags[len(known):] { // the extra diagnostics from Content are about unknown names
-			unknown.Detail += "\n" + describeExpected(attributes, blocks)
+			unknown.Detail = improveSuggestion(unknown.Detail, attributes, blocks) + "\n" + describeExpected(attributes, blocks)
 		}
 	}
 	r.diags = append(r.diags, diags...)

@@ -32,6 +32,12 @@ type View struct {
 // View returns the read-only API of the core.
 func (c *Core) View() View { return View{c.reader, c} }
 
+// TemplateNames lists, in order, the templates that have been registered and that a tenant may use.
+func (v View) TemplateNames(tenant string) []string {
+	allowed := v.core.admission.cfg.Policy.Tenant(tenant).Templates
+	return slices.DeleteFunc(v.core.admission.templateNodes.Templates(), func(name string) bool { return !allowed.Allows(name) })
+}
+
 // Tokens lists the tokens, without their hashes.
 func (v View) Tokens() []auth.Token { return v.core.tokens.List() }
 

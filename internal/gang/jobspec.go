@@ -146,7 +146,7 @@ func (j *Jobspec) validate(f *fieldErrors, volumes []Volume) {
 		}
 	}
 	if size > MaxJobspecBytes {
-		f.addInvalid(FieldJobspec, "%d bytes of templates exceed the limit of %d; upload large files with the meta key gangd_files", size, MaxJobspecBytes)
+		f.addInvalid(FieldJobspec, "%d bytes of templates exceed the limit of %d; list large files in the meta key gangd_files instead, which puts them in local/", size, MaxJobspecBytes)
 	}
 	for _, bind := range j.Binds {
 		inside, absolute := strings.CutPrefix(path.Clean(bind.Destination), "/")

@@ -162,7 +162,7 @@ func (o *Overrides) Validate() error {
 func (f *fieldErrors) checkProcessStrings(field string, values []string) {
 	switch all := strings.Join(values, " "); {
 	case len(all) > MaxOverrideBytes:
-		f.addInvalid(field, "%d bytes exceed the limit of %d; put large input in files", len(all), MaxOverrideBytes)
+		f.addInvalid(field, "%d bytes exceed the limit of %d; put large input in an uploaded file", len(all), MaxOverrideBytes)
 	case strings.ContainsRune(all, 0):
 		f.addInvalid(field, "must not contain NUL bytes")
 	}
@@ -202,7 +202,7 @@ func (o *Overrides) validateFiles(f *fieldErrors) {
 		f.addInvalid(FieldProject, "%d uploads exceed the limit of %d", len(o.Project), MaxProjectParts)
 	}
 	if len(o.Files) > MaxFiles {
-		f.addInvalid(OverrideFiles, "%d files exceed the limit of %d; upload a source tree with project", len(o.Files), MaxFiles)
+		f.addInvalid(OverrideFiles, "%d files exceed the limit of %d; upload a source tree with project (gangd_project in a Nomad job)", len(o.Files), MaxFiles)
 		return
 	}
 	for _, name := range slices.Sorted(maps.Keys(o.Files)) {

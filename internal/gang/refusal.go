@@ -69,6 +69,9 @@ const (
 	TooManyTenants RefusalCode = "too_many_tenants"
 )
 
+// UnknownTemplate means that the gang's template is not registered, or was stopped.
+const UnknownTemplate RefusalCode = "unknown_template"
+
 // RefusalForbiddenOverride means that the template does not allow one of the gang's overrides.
 const RefusalForbiddenOverride RefusalCode = "forbidden_override"
 

@@ -58,7 +58,7 @@ func (s *Spec) Validate() error {
 		f.addInvalid("reuse", "%q must be one of \"any\", \"tenant\", \"never\"", s.Reuse)
 	}
 	if len(s.Params) > MaxParamsSize {
-		f.addInvalid("params", "%d bytes of JSON exceed the limit of %d: put large input in the blob store", len(s.Params), MaxParamsSize)
+		f.addInvalid("params", "%d bytes of JSON exceed the limit of %d: upload large input with files", len(s.Params), MaxParamsSize)
 	} else if len(s.Params) > 0 && !isObject(s.Params) {
 		f.addInvalid("params", "must be a JSON object")
 	}

@@ -24,6 +24,7 @@ func (t *translation) translateExecConfig(config block, driver string) {
 			t.jobspec.Files[i].Mode = file.Mode | 0o555
 		}
 	}
+	command = t.findUploadedCommand(command)
 	if t.env.values["PATH"] != "" && !strings.Contains(command, "/") {
 		config.note("command", "gangd searches the PATH in env, whereas Nomad searches the node's")
 	}

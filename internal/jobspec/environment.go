@@ -73,6 +73,9 @@ func (t *translation) relativePath(text string, b block, field string) string {
 
 // path is like relativePath, for a path that the task uses. A container has the task's directories at its root.
 func (t *translation) path(text string, b block, field string) string {
+	if rest, isUpload := strings.CutPrefix(text, filesVariable); isUpload {
+		return t.uploadPath(t.literal(rest, b, field))
+	}
 	relative := t.relativePath(text, b, field)
 	switch first, _, _ := strings.Cut(relative, "/"); {
 	case taskDirectories[first] == "" || !strings.HasPrefix(text, "${"+taskDirectories[first]):

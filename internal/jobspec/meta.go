@@ -3,15 +3,13 @@ package jobspec
 import (
 	"cmp"
 	"maps"
-	"path"
 	"regexp"
 	"slices"
 	"strings"
 
-	"github.com/agext/levenshtein"
-
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/gang/attrs"
+	"github.com/gangd/gangd/internal/spelling"
 )
 
 // metaPrefix starts the meta keys that set a gang's attributes.
@@ -118,11 +116,10 @@ func suggestMeta(key string, allowed []string) string {
 	for _, name := range MetaKeys() {
 		keys = append(keys, metaPrefix+name)
 	}
-	distance := func(to string) int { return levenshtein.Distance(key, strings.ToLower(to), nil) }
 	if slices.Contains(keys, metaPrefix+key) {
 		return "did you mean " + metaPrefix + key + "?"
 	}
-	if closest := slices.MinFunc(keys, func(a, b string) int { return distance(a) - distance(b) }); distance(closest) <= min(2, len(key)/2) {
+	if closest := spelling.Closest(key, keys); closest != "" {
 		return "did you mean " + closest + "?"
 	}
 	return ""
@@ -174,24 +171,11 @@ func (t *translation) translateMetaAttribute(attribute string, v metaValue) {
 		if attributes, enabled := t.attributes[a.parent].(map[string]any); enabled {
 			attributes[a.Name] = value
 			t.origins[a.Name] = v.block.pathOf(key)
+			t.origins[a.parent+"."+a.Name] = v.block.pathOf(key)
 		} else {
 			v.block.note(key, "not used: %s is false", metaPrefix+a.parent)
 		}
 	default:
 		t.set(attribute, value, v.block.pathOf(key))
 	}
-}
-
-// uploadNames maps the name of each uploaded file to its local path. A file below the job's directory keeps its
-// relative path. Another file gets its base name, unless that is already taken.
-func uploadNames(paths []string) map[string]string {
-	names := make(map[string]string)
-	for _, local := range paths {
-		name := path.Clean(local)
-		if _, taken := names[path.Base(name)]; !gang.InTaskDirectory(name) && !taken {
-			name = path.Base(name)
-		}
-		names[name] = local
-	}
-	return names
 }

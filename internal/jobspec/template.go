@@ -2,6 +2,7 @@ package jobspec
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"path"
@@ -24,7 +25,7 @@ func (t *translation) renderTemplates(task block) {
 	defer maps.Copy(t.env.values, t.env.rendered) // as in Nomad, templates see the values of the env block
 	for _, b := range task.takeBlocks("Templates", "DestPath") {
 		if b.takeString("SourcePath") != "" {
-			b.refuse("SourcePath", `not supported: use data = file("PATH")`)
+			b.refuse("SourcePath", `not supported: replace it with data = file("PATH")`)
 		}
 		file := gang.JobspecFile{Destination: path.Clean(strings.TrimPrefix(t.relativePath(b.takeString("DestPath"), b, "DestPath"), "/"))}
 		if strings.HasPrefix(strings.TrimPrefix(file.Destination, "../"), "alloc/") {
@@ -36,7 +37,9 @@ func (t *translation) renderTemplates(task block) {
 			b.refuse("Perms", `must be octal permissions, such as "755"`)
 		}
 		file.Data, err = t.render(b)
-		if err != nil {
+		if errors.Is(err, errTemplateTooLarge) {
+			b.refuse("EmbeddedTmpl", "%v", err)
+		} else if err != nil {
 			b.refuse("EmbeddedTmpl", "%v; a gang's template can read only the environment, with env and envOrDefault", strings.TrimPrefix(err.Error(), "template: "))
 		}
 		hasSecret := false
@@ -151,12 +154,14 @@ func (t *translation) staticVariable(name, fallback string, b block) (string, er
 	return fallback, err
 }
 
+var errTemplateTooLarge = fmt.Errorf("the output exceeds %d bytes: %s", gang.MaxJobspecBytes, useFiles)
+
 // limitedBuilder is a strings.Builder with a size limit, so that a template's loop cannot exhaust memory.
 type limitedBuilder struct{ strings.Builder }
 
 func (b *limitedBuilder) Write(p []byte) (int, error) {
 	if b.Len()+len(p) > gang.MaxJobspecBytes {
-		return 0, fmt.Errorf("the output exceeds %d bytes, so list the file in the meta key gangd_files", gang.MaxJobspecBytes)
+		return 0, errTemplateTooLarge
 	}
 	return b.Builder.Write(p)
 }

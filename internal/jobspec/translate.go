@@ -37,6 +37,9 @@ type Gang struct {
 // Origin returns the path in the job from which an attribute of the gang came.
 func (g Gang) Origin(attribute string) string { return cmp.Or(g.origins[attribute], "job") }
 
+// HasDefaultTemplate reports whether the job has no meta key that names a template.
+func (g Gang) HasDefaultTemplate() bool { return g.Origin("template") == "job" }
+
 // RefusedError lists everything in a job that a gang does not support.
 type RefusedError struct{ Findings []Finding }
 
@@ -95,7 +98,7 @@ func (t *translation) translateJob(job block, o Options) {
 	if !ok {
 		return
 	}
-	task, ok := onlyChild(group, "Tasks", "keep one, and move the others into its command")
+	task, ok := onlyChild(group, "Tasks", "keep one, and move the others into its command, or a prestart task's command into the meta key gangd_setup")
 	if !ok {
 		return
 	}

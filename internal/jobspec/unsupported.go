@@ -1,8 +1,9 @@
 package jobspec
 
 const (
-	useSecretEnv   = "pass secrets in env, and list their names in the meta key gangd_secret_env"
-	useLostAfter   = "set the meta key gangd_lost_after"
+	useSecretEnv   = "remove it, pass secrets in env, and list their names in the meta key gangd_secret_env"
+	useLostAfter   = "remove it, and set the meta key gangd_lost_after"
+	useFiles       = "remove it, and list local files in the meta key gangd_files, which puts them in local/"
 	useRetries     = "gangd restarts the whole gang with its own backoff, and counts restarts without progress"
 	usePort        = "remove it; `gangd status` shows the address of each port in the network block"
 	noPrivileges   = "remove it; a gang runs as its tenant's user, without privileges on the host"
@@ -12,26 +13,26 @@ const (
 // Alternatives maps each block or attribute that a gang cannot have to what to write instead.
 var Alternatives = map[string]string{
 	"action":                       "remove it, and use `gangd exec`",
-	"artifact":                     "list local files in the meta key gangd_files, or download in the command",
+	"artifact":                     useFiles + "; or download in the command",
 	"cap_add":                      noPrivileges,
 	"consul":                       "remove it; a gang has no Consul identity",
 	"devices":                      "remove it; a gang gets its GPUs and the node's RDMA devices",
 	"disconnect":                   useLostAfter,
-	"dispatch_payload":             "list local files in the meta key gangd_files",
+	"dispatch_payload":             useFiles,
 	"dns":                          useHostNetwork,
 	"dns_servers":                  useHostNetwork,
 	"extra_hosts":                  useHostNetwork,
 	"hostname":                     useHostNetwork,
 	"identity":                     "a gang has no workload identity; " + useSecretEnv,
-	"lifecycle":                    "move the step into the main task's command",
-	"load":                         "push the image to a registry",
+	"lifecycle":                    "remove it; to run a step before the command, put that step in the meta key gangd_setup",
+	"load":                         "remove it, and push the image to a registry",
 	"max_client_disconnect":        useLostAfter,
-	"max_run_duration":             "set the meta key gangd_max_run",
+	"max_run_duration":             "remove it, and set the meta key gangd_max_run",
 	"migrate":                      "remove it, and set the meta key gangd_checkpoint to keep state across nodes",
-	"multiregion":                  "submit a gang in each region",
+	"multiregion":                  "remove it, and submit a gang in each region",
 	"numa":                         "remove it; gangd binds ranks to the NUMA nodes of their GPUs",
 	"periodic":                     "submit the gang from a periodic job with the gang driver (docs/guides/gangs.md)",
-	"priority":                     "set the meta key gangd_tier",
+	"priority":                     "remove it, and set the meta key gangd_tier",
 	"privileged":                   noPrivileges,
 	"scaling":                      "remove it; count is the size of the gang",
 	"secret":                       useSecretEnv,

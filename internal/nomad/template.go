@@ -162,11 +162,11 @@ func (c *Client) readTemplate(ctx context.Context, name string, version uint64) 
 	job, _, err := c.api.Jobs().Info(name, opts)
 	switch {
 	case isNotFound(err):
-		return nil, fmt.Errorf("%w: Nomad has no job %q: register it with `nomad job run`", ErrNoTemplate, name)
+		return nil, fmt.Errorf("%w: Nomad has no job %q; an operator can register it with `nomad job run`", ErrNoTemplate, name)
 	case err != nil:
 		return nil, fmt.Errorf("read template %q: %w", name, err)
 	case value(job.Stop):
-		return nil, fmt.Errorf("%w: job %q was stopped: register it again with `nomad job run`", ErrNoTemplate, name)
+		return nil, fmt.Errorf("%w: job %q was stopped; an operator can register it again with `nomad job run`", ErrNoTemplate, name)
 	}
 	if version != 0 && value(job.JobModifyIndex) != version {
 		job, err = c.earlierTemplate(ctx, name, version)

@@ -8,16 +8,16 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
 )
 
 // Members may start minutes apart, and a signal that reaches only some of them produces no complete save. An
 // attempt's periodic checkpoints therefore send no signal at first. They only ask each member whether its program
 // handles the signal, until all members do.
 
-const (
-	unsentPrefix     = "the checkpoint signal is not sent: "
-	mixedHandlerHint = `, but other ranks do; unless it is still starting, handle the signal on all ranks, or set signal = "none"`
-)
+const unsentPrefix = "the checkpoint signal is not sent: "
+
+var mixedHandlerHint = ", but other ranks do; unless it is still starting, handle the signal on all ranks, or " + gang.SetCheckpointAttribute("signal", "none")
 
 func (status *memberStatus) lacksHandler() bool { return status.Unhandled != "" && !status.Exited }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/step"
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/gang/saves"
 	"github.com/gangd/gangd/internal/scheduler"
 )
@@ -116,7 +117,8 @@ func (m *Manager) awaitOwnSave(g *tracked) bool {
 
 func (b *saveBarrier) missingHandlerHint() string {
 	if status := b.find(func(status *memberStatus) bool { return status.Unhandled != "" }); status != nil {
-		return " (checkpoint_signal is not sent: " + status.Unhandled + "; if it saves on SIGTERM, set stop_signal, or pause it with -force)"
+		return " (checkpoint_signal is not sent: " + status.Unhandled + "; if it saves on SIGTERM, pause it with -force, or " +
+			gang.SetCheckpointAttribute("stop_signal", "SIGTERM") + ")"
 	}
 	return ""
 }

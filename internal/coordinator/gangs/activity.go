@@ -64,7 +64,7 @@ func (g *Gang) LastOutput() string {
 		}
 	}
 	if len(lines) == 0 {
-		return "no rank has printed anything; if the program starts slowly, set start_timeout"
+		return "no rank has printed anything; if the program starts slowly, set start_timeout (gangd_start_timeout in a Nomad job)"
 	}
 	return "last output: " + strings.Join(lines, ", ")
 }

@@ -121,7 +121,7 @@ func CheckSize(specs []gang.Spec) error {
 			gangBytes += len(change.Key) + len(change.Value)
 		}
 		if gangBytes > gang.MaxBatchBytes {
-			return gang.NameRefused(s.Name, gang.RefuseField("params", "the stored gang is %d bytes, over the transaction limit of %d; put large inputs in the blob store",
+			return gang.NameRefused(s.Name, gang.RefuseField("params", "the stored gang is %d bytes, over the transaction limit of %d; upload large inputs with files",
 				gangBytes, gang.MaxBatchBytes))
 		}
 		totalBytes += gangBytes * s.Count()
@@ -130,7 +130,7 @@ func CheckSize(specs []gang.Spec) error {
 		return checkPipeline(specs, totalBytes)
 	}
 	if totalBytes > gang.MaxBatchBytes {
-		return gang.Refuse("the stored gangs total %d bytes, over the transaction limit of %d; submit fewer at a time, or put large inputs in the blob store",
+		return gang.Refuse("the stored gangs total %d bytes, over the transaction limit of %d; submit fewer at a time, or upload large inputs with files",
 			totalBytes, gang.MaxBatchBytes)
 	}
 	return nil

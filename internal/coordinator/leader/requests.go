@@ -80,6 +80,9 @@ func (l *Loop) checkSubmission(ctx context.Context, specs []gang.Spec, pin func(
 			continue
 		}
 		template, err := l.CheckTemplate(ctx, s.Template)
+		if refused, ok := errors.AsType[*gang.RefusedError](err); ok && refused.Code == gang.UnknownTemplate {
+			err = l.refuseMissingTemplate(ctx, s, refused)
+		}
 		if err != nil {
 			return in, gang.NameRefused(s.Name, err)
 		}
@@ -115,6 +118,8 @@ func (l *Loop) checkSubmission(ctx context.Context, specs []gang.Spec, pin func(
 func (l *Loop) CheckTemplate(ctx context.Context, name string) (msg.Template, error) {
 	template, err := l.templates.get(ctx, name)
 	switch {
+	case errors.Is(err, msg.ErrTemplateMissing):
+		err = gang.UnknownTemplate.Refuse("template", "%v", err)
 	case errors.Is(err, msg.ErrTemplate):
 		err = gang.RefuseField("template", "%v", err)
 	case err != nil:

@@ -191,6 +191,9 @@ type TemplateProbed struct {
 // ErrTemplate is wrapped by Nomad errors that the template caused.
 var ErrTemplate = errors.New("invalid template")
 
+// ErrTemplateMissing means that the template's job does not exist, or was stopped. It wraps ErrTemplate.
+var ErrTemplateMissing = fmt.Errorf("%w: not registered", ErrTemplate)
+
 // ErrTemplateVersion means that Nomad no longer has the requested version of a template.
 var ErrTemplateVersion = errors.New("template version changed")
 

@@ -43,6 +43,9 @@ func NewConstrained(engine *feed.Engine) *Constrained {
 	}
 }
 
+// Templates returns the sorted names of the templates whose placement is known.
+func (c *Constrained) Templates() []string { return slices.Sorted(maps.Keys(c.placements)) }
+
 func templateSetName(template string) string { return "template/" + template }
 
 func (c *Constrained) ofTemplate(name string) Restriction {

@@ -52,19 +52,19 @@ func (d *Draft) Attributes() []Attribute {
 				"and the rank, world size and master variables cannot be secret. " +
 				"Override: `env`."},
 		{Name: gang.OverrideFiles, Form: List, Set: d.setFiles,
-			NoHandle: "Nomad uploads no files; use an image, a volume or `gangd submit`",
+			NoHandle: "Nomad uploads no files; use an image or a volume, or submit a gang file instead",
 			Doc: "Up to 128 files of 64 MiB each, which every node gets in `$GANGD_FILES_DIR`: a list of paths relative to the gang " +
 				"file, or an object that maps new names to paths or upload IDs. Directories are uploaded recursively, without hidden " +
 				"entries and `__pycache__`, and cannot contain symbolic links. What the gang writes there, or to its working directory, is " +
 				"[output](jobs.md#output). Override: `files`."},
 		{Name: gang.FieldProject, Set: d.setProject,
-			NoHandle: "Nomad uploads no files; use an image, a volume or `gangd submit`",
+			NoHandle: "Nomad uploads no files; use an image or a volume, or submit a gang file instead",
 			Doc: "A [source tree](../guides/gangs.md#upload-a-project), relative to the gang file, of up to 10,000 files and 1 GiB without " +
 				"those that git ignores. Every member gets a writable copy in `$GANGD_FILES_DIR`, and starts there. What it writes there " +
 				"is output. In the API, it is a list of upload IDs whose contents, concatenated, are a `.tar.gz` archive. " +
 				"It cannot be set if the template has a `launcher`. Overrides: `files` and `command`."},
 		{Name: gang.FieldInclude, Form: List, Set: d.setInclude,
-			NoHandle: "Nomad uploads no files; use an image, a volume or `gangd submit`",
+			NoHandle: "Nomad uploads no files; use an image or a volume, or submit a gang file instead",
 			Doc: "Files and directories of the `project`, relative to it, to upload even if git ignores them. An untracked " +
 				"[credential](jobs.md#credentials) is uploaded only if it is listed here. Only the CLI reads this attribute."},
 		{Name: gang.FieldWorkDir, Set: decode.Into(&o.WorkDir, decode.NonEmpty),

@@ -262,7 +262,7 @@ func (request setupRequest) validate(mustStayVisible map[string]fs.FileInfo) err
 	}
 	switch _, err := exec.LookPath(request.Program); {
 	case errors.Is(err, exec.ErrNotFound):
-		return &InputError{fmt.Sprintf("command %q is not in the container's PATH (%s): name the program by its path, and put its arguments in args", request.Program, request.SearchPath), unix.ENOENT}
+		return &InputError{fmt.Sprintf("command %q is not in the container's PATH (%s): name the program by its path, and give its arguments separately", request.Program, request.SearchPath), unix.ENOENT}
 	case err != nil && !errors.Is(err, exec.ErrDot):
 		return fmt.Errorf("command %q in the container: %w", request.Program, errors.Unwrap(err))
 	}

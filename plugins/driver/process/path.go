@@ -18,7 +18,7 @@ const DefaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bi
 func LookPath(command, searchPath, dir string) (path string, err error) {
 	defer func() {
 		if errors.Is(err, fs.ErrNotExist) && strings.Contains(command, " ") {
-			err = fmt.Errorf("name only the program, and put its arguments in args: %w", err)
+			err = fmt.Errorf("name only the program, and give its arguments separately: %w", err)
 		}
 	}()
 	if filepath.IsAbs(command) {

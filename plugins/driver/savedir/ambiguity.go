@@ -30,7 +30,7 @@ func (m Member) ambiguityWarning(dirRank int, restoredFiles map[string]checkpoin
 		}
 		for _, folder := range t.Superseded { // omitted from the save because of keep = "newest"
 			if _, restored := restoredFiles[folder]; restored {
-				return fmt.Sprintf(`the restored folder %q lacks the files of rank %d; set the checkpoint's keep to "all"`, shorten(folder), rank)
+				return fmt.Sprintf("the restored folder %q lacks the files of rank %d; %s", shorten(folder), rank, gang.SetCheckpointAttribute("keep", "all"))
 			}
 		}
 	}

@@ -245,7 +245,7 @@ func (d *Dir) Version() int64 { return max(1, d.changedAt.UnixMilli()) }
 // for writing.
 func (d *Dir) BusyReason(now time.Time, isOpen func(process.FileID) bool) string {
 	if now.Before(d.SettledAt()) {
-		return fmt.Sprintf("%s changed within the last %v; if that never ends, name logs *.log, save less often, or lower settle", d.lastChanged, d.settings.Settle)
+		return fmt.Sprintf("%s changed within the last %v; if that never ends, name logs *.log, save less often, or lower settle in the checkpoint block (gangd_checkpoint_settle in a Nomad job)", d.lastChanged, d.settings.Settle)
 	}
 	for _, name := range d.changedSince(d.baselineBurst) {
 		if !d.background.replacesState(name) && isOpen(d.entries[name].file) {

@@ -5,10 +5,11 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/checkpoint"
 )
 
-const chooseLayout = `set the checkpoint layout (gangd_checkpoint_layout) to "per_rank" if they are independent, or else to "merged"`
+var chooseLayout = "if they are independent, " + gang.SetCheckpointAttribute("layout", "per_rank") + `, or else "merged"`
 
 // mergedView returns the member's directory in the merged layout, and a warning if members may unknowingly get each
 // other's state. Different contents under one name are not an error, because replicas of one model rarely serialize

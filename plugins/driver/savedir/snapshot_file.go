@@ -9,7 +9,7 @@ import (
 )
 
 // ErrChanged is wrapped if the program continued writing after its save had seemed complete.
-var ErrChanged = errors.New("changed after the save had settled; save less often, or raise checkpoint_settle")
+var ErrChanged = errors.New("changed after the save had settled; save less often, or raise settle in the checkpoint block (gangd_checkpoint_settle in a Nomad job)")
 
 // snapshotFile is one version of a file. Reading it fails if the program has replaced that version.
 type snapshotFile struct {

@@ -20,8 +20,8 @@ func (m Member) views(trees []checkpoint.Tree, files []checkpoint.File) (func(di
 	isPrivate := privateFiles(state, len(trees), m.Settings.Layout)
 	needsOwner := func(f checkpoint.File) bool { return isPrivate(f) && !isTemporary(f.Path) }
 	if i := slices.IndexFunc(state, needsOwner); i >= 0 && len(trees) != m.World {
-		return nil, "", fmt.Errorf(`%w: %d ranks each saved a file like %s, and this attempt has %d; set checkpoint_layout = "merged" if the program can load that`,
-			checkpoint.ErrUnusable, len(trees), state[i].Path, m.World)
+		return nil, "", fmt.Errorf("%w: %d ranks each saved a file like %s, and this attempt has %d; if the program can load that, %s",
+			checkpoint.ErrUnusable, len(trees), state[i].Path, m.World, gang.SetCheckpointAttribute("layout", "merged"))
 	}
 	shared := slices.DeleteFunc(state, isPrivate)
 	return func(rank int) map[string]checkpoint.File { return rankView(rank, files, shared) }, "", nil

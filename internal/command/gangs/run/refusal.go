@@ -8,9 +8,16 @@ import (
 
 	"github.com/gangd/gangd/internal/command/internal/display"
 	"github.com/gangd/gangd/internal/command/internal/exit"
+	"github.com/gangd/gangd/internal/command/internal/program"
 	"github.com/gangd/gangd/internal/command/internal/runfile"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
+)
+
+// A shell's exit codes for a program that it cannot start.
+const (
+	exitNotExecutable = 126
+	exitNotFound      = 127
 )
 
 // refuse prints validation errors under the names of the options that caused them, and returns the exit code.
@@ -23,7 +30,7 @@ func (cmd *Command) refuse(err error) int {
 			origin = "-memory or -cpu" // these options replace the template's resources
 			hint = "To see what the nodes have: gangd nodes NAME"
 		}
-		text := fieldErr.Problem
+		text := cmd.options.Reword(fieldErr.Problem)
 		if rest, repeatsField := strings.CutPrefix(text, fieldErr.Field+" "); repeatsField {
 			text = origin + " " + rest
 		} else if origin != "" {
@@ -34,10 +41,15 @@ func (cmd *Command) refuse(err error) int {
 			fmt.Fprintln(cmd.status.Err, hint)
 		}
 	}
-	if refused {
-		return exit.Refused
+	switch {
+	case !refused:
+		return exit.Usage
+	case refusal.Code == program.NotFound:
+		return exitNotFound
+	case refusal.Code == program.NotExecutable:
+		return exitNotExecutable
 	}
-	return exit.Usage
+	return exit.Refused
 }
 
 // hint returns advice about a refused attribute, for cases in which the error's own advice applies only to gang files.

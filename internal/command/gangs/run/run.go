@@ -1,6 +1,7 @@
 package run
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -16,6 +17,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/fetch"
 	"github.com/gangd/gangd/internal/command/internal/gangfile"
 	"github.com/gangd/gangd/internal/command/internal/imageimport"
+	"github.com/gangd/gangd/internal/command/internal/program"
 	"github.com/gangd/gangd/internal/command/internal/runfile"
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 	"github.com/gangd/gangd/internal/command/internal/upload"
@@ -92,7 +94,7 @@ func (cmd *Command) Check(argv []string) error {
 	case cmd.detach && cmd.options.Terminal:
 		return errors.New("-t cannot be used with -detach")
 	}
-	return cmd.options.Check(argv)
+	return cmp.Or(cmd.options.Check(argv), program.CheckWords(argv))
 }
 
 // print writes the gang file, if it is valid.
@@ -139,6 +141,9 @@ func (cmd *Command) submitAndFollow(ctx context.Context, c *client.Client, argv 
 		cmd.options.Project = ""
 	}
 	request, err := cmd.options.Draft(argv).Request(archive.IDs())
+	if err == nil {
+		err = checkFeasible(ctx, c, uploads, request, argv, archive)
+	}
 	if err != nil {
 		return cmd.refuse(err)
 	}

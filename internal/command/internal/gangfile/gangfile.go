@@ -10,6 +10,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/cmdline"
 	"github.com/gangd/gangd/internal/command/internal/exit"
 	"github.com/gangd/gangd/internal/command/internal/gangrequest"
+	"github.com/gangd/gangd/internal/command/internal/program"
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 	"github.com/gangd/gangd/internal/command/internal/upload"
 	"github.com/gangd/gangd/internal/config"
@@ -63,6 +64,9 @@ func Load(ctx context.Context, t *terminal.Terminal, path string, vars *Inputs, 
 	}
 	if err == nil {
 		f.Specs, err = parse(path, f.resolved)
+	}
+	if err == nil {
+		err = config.Locate(cmdline.FileName(path), f.source, f.checkPrograms(program.GangFile))
 	}
 	if err == nil {
 		return f, f.checkSlurm(t, path)

@@ -9,6 +9,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/cmdline"
 	"github.com/gangd/gangd/internal/command/internal/display"
 	"github.com/gangd/gangd/internal/command/internal/exit"
+	"github.com/gangd/gangd/internal/command/internal/program"
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 	"github.com/gangd/gangd/internal/command/internal/upload"
 	"github.com/gangd/gangd/internal/config"
@@ -53,6 +54,9 @@ func loadJobspec(ctx context.Context, t *terminal.Terminal, path string, src []b
 	if err == nil {
 		f.Specs, err = parse(path, f.resolved)
 	}
+	if err == nil {
+		err = f.checkPrograms(program.NomadJob)
+	}
 	if err != nil {
 		printJobspecErrors(t, path, translated, err)
 		return f, exit.Refused
@@ -77,10 +81,12 @@ func refuseJobspec(t *terminal.Terminal, path string, job jobspec.Gang, err erro
 		return false
 	}
 	printJobspecErrors(t, path, job, err)
-	switch refused.Field {
-	case "gpus", "gpus_per_node":
+	switch {
+	case refused.Field == "gpus" || refused.Field == "gpus_per_node":
 		fmt.Fprintln(t.Err, "In a Nomad job, gpus_per_node is the device's count, and gpus is that times the group's count.")
-	case "template":
+	case refused.Field == "template" && refused.Code == gang.Unschedulable:
+		fmt.Fprintln(t.Err, "Lower cpu, cores or memory in the task's resources. To see what the nodes have: gangd nodes NAME")
+	case refused.Field == "template" && job.HasDefaultTemplate():
 		fmt.Fprintln(t.Err, "To run Nomad jobs, an operator must register a template for them, and allow it for your tenant. See docs/operate/templates.md#allow-nomad-jobs")
 	}
 	return true

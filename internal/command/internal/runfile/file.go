@@ -2,10 +2,13 @@ package runfile
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/hashicorp/hcl/v2/hclwrite"
+	"github.com/zclconf/go-cty/cty"
 	ctyjson "github.com/zclconf/go-cty/cty/json"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -56,16 +59,30 @@ func (w *fileWriter) expression(value any) hclwrite.Tokens {
 	switch value := value.(type) {
 	case secret:
 		return w.declare(value)
+	case map[string]string:
+		var members object
+		for _, name := range slices.Sorted(maps.Keys(value)) {
+			members.set(name, value[name])
+		}
+		return w.expression(members)
 	case object:
 		var members []hclwrite.ObjectAttrTokens
 		for _, a := range value {
-			members = append(members, hclwrite.ObjectAttrTokens{Name: hclwrite.TokensForIdentifier(a.name), Value: w.expression(a.value)})
+			members = append(members, hclwrite.ObjectAttrTokens{Name: objectKey(a.name), Value: w.expression(a.value)})
 		}
 		return hclwrite.TokensForObject(members)
 	}
 	var literal ctyjson.SimpleJSONValue
 	_ = literal.UnmarshalJSON(gang.Encode(value)) // the JSON is valid
 	return hclwrite.TokensForValue(literal.Value)
+}
+
+// objectKey returns the HCL for a key. It quotes "for", which would start a loop.
+func objectKey(name string) hclwrite.Tokens {
+	if name == "for" || !hclsyntax.ValidIdentifier(name) {
+		return hclwrite.TokensForValue(cty.StringVal(name))
+	}
+	return hclwrite.TokensForIdentifier(name)
 }
 
 // declare adds a variable for a secret to the file, and returns a reference to it.

@@ -48,6 +48,9 @@ func (h Overrides) PrepareLane(ctx context.Context, a machine.Prepare, d *launch
 	if err := createJobspecFiles(d, o.Jobspec); err != nil {
 		return err
 	}
+	if err := linkJobspecFiles(d); err != nil {
+		return err
+	}
 	d.Program, err = overrideProgram(d.Lane, o)
 	if err != nil {
 		return launch.BadProgram(d.Lane.TaskDir, fmt.Errorf("command: %w", err), machine.ErrNotStarted)
