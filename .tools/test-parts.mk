@@ -34,9 +34,9 @@ jobspecs.about := Nomad jobs compared with plain Nomad, MPI and projects
 jobspecs.needs := production torch gangrun mpi
 jobspecs.e2e   := TestJobspecs
 
-training.about  := PyTorch, Lightning and Hugging Face Trainer
-training.needs  := torch gangrun
-training.e2e    := TestPyTorch TestFrameworks TestRunFrameworks
+training.about  := PyTorch, Lightning, Hugging Face Trainer, DeepSpeed, Accelerate and JAX
+training.needs  := torch gangrun launchers
+training.e2e    := TestPyTorch TestFrameworks TestRunFrameworks TestLaunchers
 training.tagged := TestTraining_
 
 video-models.about  := diffusers pipelines with tiny weights
@@ -116,7 +116,7 @@ ifneq ($(filter vuln,$(selected_parts)),)
 	@$(MAKE) --no-print-directory vuln
 endif
 
-.PHONY: need-autoscaler need-bindfs need-chromium need-gangrun need-manual need-mpi need-production need-release need-sglang need-shards need-tensorboard need-tofu need-torch
+.PHONY: need-autoscaler need-bindfs need-chromium need-gangrun need-launchers need-manual need-mpi need-production need-release need-sglang need-shards need-tensorboard need-tofu need-torch
 need-autoscaler: autoscaler
 need-bindfs:
 	@.tools/packages bindfs
@@ -124,6 +124,8 @@ need-chromium:
 	@.tools/packages browser
 need-gangrun:
 	@.tools/python/provide gangrun >/dev/null
+need-launchers:
+	@.tools/python/provide launchers >/dev/null
 need-manual:
 	@.tools/packages manual
 need-mpi:

@@ -96,7 +96,7 @@ var comparedJobs = []comparedJob{
 		script: "printenv HOME TMPDIR USER PYTHONUNBUFFERED NODE_SETTING; echo $OMP_NUM_THREADS"},
 	{name: "visible-devices", note: "NVIDIA_VISIBLE_DEVICES is not used", task: `env { NVIDIA_VISIBLE_DEVICES = "0" }`, script: "echo ${NVIDIA_VISIBLE_DEVICES}"},
 	{name: "several-gpus", gpus: 2, script: printWorkerVariables},
-	{name: "several-members-and-gpus", count: 2, gpus: 2, script: printWorkerVariables},
+	{name: "several-members-and-gpus", count: 2, gpus: 2, script: printWorkerVariables + " | sed /^PET_/d"}, // these join the members
 	{name: "own-rank", gpus: 2, task: hclBlock("env", `RANK = "${NOMAD_ALLOC_INDEX}"`, `WORLD_SIZE = "1"`, `LOCAL_RANK = "0"`), script: printWorkerVariables},
 	{name: "other-rank", gpus: 2, task: hclBlock("env", `LOCAL_RANK = "-1"`, `TORCHELASTIC_RUN_ID = "mine"`), script: printWorkerVariables},
 	{name: "runtime-variables", resources: "cpu = 250\nmemory = 128",

@@ -105,6 +105,7 @@ func testRunCommands(t *testing.T, c *testCluster) {
 	}{
 		{"arguments arrive unchanged", engineer.testPassesArguments},
 		{"once for each node or GPU", engineer.testProcessesFlag},
+		{"separate copies get a warning", engineer.testWarnsOfSeparateCopies},
 		{"exit codes", engineer.testExitCodes},
 		{"a setup", engineer.testSetup},
 		{"a model", func(e engineer) { e.testModel(c.with(e.t)) }},

@@ -16,7 +16,7 @@ var queues = [][]string{
 	{
 		"TestCoreLanes", "TestCoreInstall", "TestCoreDevWithSudo", "TestCoreRealGPUs", "TestCoreFailover",
 		"TestPyTorch", "TestFrameworks", "TestRunFrameworks", "TestLanes", "TestBrowser", "TestVideoModels", "TestManual", "TestClassifier", "TestSGLang", "TestWeights",
-		"TestChaos", "TestLocalSaves", "TestNoFalseAlarm",
+		"TestLaunchers", "TestChaos", "TestLocalSaves", "TestNoFalseAlarm",
 	},
 	{
 		"TestCoreGangs", "TestCoreStoredData", "TestCoreGeneratedRuns",

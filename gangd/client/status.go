@@ -43,7 +43,7 @@ type Gang struct {
 	MoreOutput          bool              `json:"more_output,omitempty" jsonschema:"The output also has files of earlier attempts or further members, which only the route /output lists"`
 	PartialAttempts     []int             `json:"partial_attempts,omitempty" jsonschema:"Attempts that did not succeed and have reported partial output, the newest first"`
 	OutputWarning       string            `json:"output_warning,omitempty" jsonschema:"Why the output may be incomplete or wrong"`
-	Notices             []Notice          `json:"notices,omitempty" jsonschema:"Parts of the request that the runner did not use"`
+	Notices             []Notice          `json:"notices,omitempty" jsonschema:"Parts of the request that the runner did not use, and whether the members ran separate copies"`
 	Outputs             []Output          `json:"outputs,omitempty" jsonschema:"Output directories by member; the first is also the artifact"`
 	Target              State             `json:"target,omitempty" jsonschema:"Terminal state that a stopping gang will enter"`
 	Spec                *Spec             `json:"spec,omitempty" jsonschema:"The submission with defaults; omitted from lists"`
@@ -222,8 +222,8 @@ type Ahead struct {
 	Code   WaitCode `json:"code,omitempty" jsonschema:"Wait code of that gang"`
 }
 
-// Notice says that a gang's runner did not use a part of the request.
+// Notice says that a gang's runner did not use a part of the request, or that its members ran separate copies of a program.
 type Notice struct {
-	Code    string `json:"code" jsonschema:"prompt_truncated or input_ignored"`
-	Message string `json:"message" jsonschema:"What was not used"`
+	Code    string `json:"code" jsonschema:"prompt_truncated, input_ignored or separate_copies"`
+	Message string `json:"message" jsonschema:"What happened"`
 }

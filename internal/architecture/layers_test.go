@@ -59,7 +59,7 @@ var layers = []layer{
 	{name: "text", packages: []string{"safetext", "spelling", "textfile"}},
 	{name: "base", uses: []string{"durations", "model"}, packages: []string{
 		"auth/audit", "auth/connlimit", "auth/tlsconfig", "auth/tokens",
-		"mailbox", "retry", "timeline", "node/devfiles", "node/gpu", "node/gpulist", "node/portrange", "node/runner", "nomad/taskconfig", "store/dirtar", "store/logfile",
+		"launcher", "mailbox", "retry", "timeline", "node/devfiles", "node/gpu", "node/gpulist", "node/portrange", "node/runner", "nomad/taskconfig", "store/dirtar", "store/logfile",
 	}},
 	{name: "config", uses: []string{"durations", "text", "model", "scheduler", "video"}, packages: []string{"config"}},
 	{name: "jobspec", uses: []string{"text", "model", "base"}, packages: []string{"jobspec"}},
@@ -156,6 +156,7 @@ var layers = []layer{
 		"plugins/driver/process", "plugins/driver/rsh", "plugins/driver/savedir", "plugins/driver/spot", "plugins/driver/task", "plugins/driver/topology",
 		"plugins/driver/keeper/checkpoints", "plugins/driver/keeper/gpus", "plugins/driver/keeper/hooks", "plugins/driver/keeper/launch", "plugins/driver/keeper/mask",
 		"plugins/driver/keeper/models", "plugins/driver/keeper/taskdir", "plugins/driver/spool", "plugins/driver/diskpressure", "plugins/driver/mountwatch", "plugins/driver/container",
+		"plugins/driver/keeper/independence", "plugins/driver/keeper/launchers",
 		"plugins/driver/laneport", "plugins/driver/localsave", "plugins/driver/tenantcache", "plugins/settings",
 	}},
 	{name: "autoscaler plugins", uses: []string{"durations", "text", "client", "base"}, packages: []string{"plugins/autoscaler", "plugins/autoscaler/devtarget", "plugins/autoscaler/guard"}},

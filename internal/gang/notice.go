@@ -1,13 +1,14 @@
 package gang
 
-// Notice tells a gang's submitter that its runner did not use a part of the request.
+// Notice tells a gang's submitter that its runner did not use a part of the request, or that its members
+// did not work together.
 type Notice struct {
 	Code NoticeCode `json:"code"`
-	// Message comes from the runner, and is shown to the client of a video.
+	// Message of a runner's notice is shown to the client of a video.
 	Message string `json:"message"`
 }
 
-// NoticeCode is the kind of a notice. It equals the class of the runner's warning that caused the notice.
+// NoticeCode is the kind of a notice. For a runner's notice, it equals the class of the runner's warning.
 type NoticeCode string
 
 const (
@@ -15,6 +16,8 @@ const (
 	NoticePromptTruncated NoticeCode = "prompt_truncated"
 	// NoticeInputIgnored means that a param or an image had no effect.
 	NoticeInputIgnored NoticeCode = "input_ignored"
+	// NoticeSeparateCopies means that members never connected to each other, and wrote different files under one name.
+	NoticeSeparateCopies NoticeCode = "separate_copies"
 )
 
 // Limits on the notices in a record.
@@ -23,7 +26,7 @@ const (
 	MaxNoticeBytes = 256
 )
 
-// IsValid reports whether c is one of the codes above.
+// IsValid reports whether c is a code that a runner may report.
 func (c NoticeCode) IsValid() bool {
 	return c == NoticePromptTruncated || c == NoticeInputIgnored
 }

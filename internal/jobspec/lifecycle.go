@@ -110,16 +110,14 @@ func (t *translation) noteRuntime(task block, driver string) {
 	}
 }
 
-var torchLauncher = regexp.MustCompile(`torchrun|torch\.distributed\.(run|launch)`)
+var launcherName = regexp.MustCompile(`torchrun|torch\.distributed\.(run|launch)|deepspeed|accelerate`)
 
-// noteLauncher warns that torchrun trains on one node unless it is given the number of nodes. Uploaded scripts are
-// not inspected, so a job that has any may use torchrun.
+// noteLauncher says that a launcher without options joins the members, which it would not do in Nomad. Uploaded
+// scripts are not inspected, so a job that has any may use a launcher.
 func (t *translation) noteLauncher(group block) {
 	job := strings.ToLower(string(gang.Encode([]any{t.attributes, t.jobspec})))
-	launches := torchLauncher.MatchString(job)
-	mayLaunch := launches || t.attributes[gang.FieldProject] != nil || t.attributes[gang.OverrideFiles] != nil
+	mayLaunch := launcherName.MatchString(job) || t.attributes[gang.FieldProject] != nil || t.attributes[gang.OverrideFiles] != nil
 	if t.members > 1 && t.attributes["processes"] == "node" && mayLaunch && !strings.Contains(job, "nnodes") {
-		group.noteIf(launches, "Count", "if the job uses torchrun, it trains %d separate copies unless it gets --nnodes=$GROUP_WORLD_SIZE, --node-rank, --master-addr and "+
-			"--master-port, or PET_NNODES and its other variables", t.members)
+		group.caveat("Count", "torchrun, deepspeed and accelerate launch join all %d members, unless they have rendezvous options of their own", t.members)
 	}
 }

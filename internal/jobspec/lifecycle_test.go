@@ -6,10 +6,10 @@ import (
 	"testing"
 )
 
-func TestTranslate_NotesSeparateTorchruns(t *testing.T) {
+func TestTranslate_SaysThatLaunchersJoin(t *testing.T) {
 	const project = `"Config": {"command": "./train.sh"}, "Meta": {"gangd_project": "."}`
-	for task, want := range map[string]struct{ note, caveat bool }{
-		`"Config": {"command": "torchrun"}`:                         {note: true},
+	for task, want := range map[string]struct{ caveat bool }{
+		`"Config": {"command": "torchrun"}`:                         {caveat: true},
 		`"Config": {"command": "torchrun", "args": ["--nnodes=2"]}`: {},
 		`"Config": {"command": "python"}`:                           {},
 		project:                                                     {caveat: true},
@@ -20,7 +20,7 @@ func TestTranslate_NotesSeparateTorchruns(t *testing.T) {
 			got, err := Translate([]byte(job), Options{})
 			hasNote := strings.Contains(fmt.Sprint(got.Notes), "torchrun")
 			hasCaveat := strings.Contains(fmt.Sprint(got.Caveats), "torchrun")
-			if err != nil || hasNote != (want.note && count > 1) || hasCaveat != (want.caveat && count > 1) {
+			if err != nil || hasNote || hasCaveat != (want.caveat && count > 1) {
 				t.Errorf("%s, count %d: got %v, %v, %v", task, count, got.Notes, got.Caveats, err)
 			}
 		}

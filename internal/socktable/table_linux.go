@@ -111,12 +111,8 @@ func (t Table) Listeners() ([]Listener, error) {
 }
 
 func parseListener(m diagMessage, attributes []byte) Listener {
-	address := netip.AddrFrom16(m.ID.Local).Unmap()
-	if m.Family == unix.AF_INET {
-		address = netip.AddrFrom4([4]byte(m.ID.Local[:4]))
-	}
 	return Listener{
-		Address: netip.AddrPortFrom(address, binary.BigEndian.Uint16(m.ID.LocalPort[:])),
+		Address: endpoint(m.Family, m.ID.Local, m.ID.LocalPort),
 		v6Only:  isSet(attributes, attributeV6Only),
 		Inode:   m.Inode,
 		cookie:  m.ID.Cookie,

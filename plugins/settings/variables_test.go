@@ -53,8 +53,11 @@ var rankVariables = []struct{ names, scope, doc string }{
 	{"GANGD_CHECKPOINT_DIR", onlyPrograms,
 		"The directory for [checkpoints](../guides/training.md#checkpoints), which persists across the attempts of a gang with a " +
 			"`checkpoint` block. Its [final state](checkpoints.md#the-final-checkpoint) is kept after a success."},
-	{"PET_NPROC_PER_NODE PET_NNODES PET_NODE_RANK PET_MASTER_ADDR PET_MASTER_PORT", onlyPrograms,
-		"For a gang with `spawns_workers`, the defaults with which torchrun starts a worker for each GPU, and joins the members."},
+	{"PET_NPROC_PER_NODE PET_NNODES PET_NODE_RANK PET_MASTER_ADDR PET_MASTER_PORT PET_RDZV_ENDPOINT", onlyPrograms,
+		"The defaults with which [launchers](#launchers-options) join the members, if each member has one rank. Without " +
+			"`spawns_workers`, a gang of one member gets none."},
+	{"PYTHONPATH", onlyPrograms,
+		"Starts with gangd's module for launchers, unless the template has a `launcher`."},
 	{"GANGD_FILES_DIR", "",
 		"The directory with the gang's `files`, for a gang with overrides. What the gang writes there is output."},
 	{"GANGD_INPUT_DIR", perGang,
@@ -123,7 +126,7 @@ var rankVariables = []struct{ names, scope, doc string }{
 
 // notForRanks matches the other upper-case strings of the driver: variables that it reads, removes or sets for other programs.
 var notForRanks = regexp.MustCompile(`^((NOMAD_|HYDRA_|APPTAINER|SINGULARITY|LD_|SIG).*|NCCL_.*_FILE|GANGD_(PARAM|GPU_)|(ADDR|PORT|PET)_|` +
-	`PATH|(PYTHON|CUDA_)(HOME|PATH)|CONDA_PREFIX|VIRTUAL_ENV|PCI_BUS_ID)$`)
+	`PATH|(PYTHON|CUDA_)(HOME|PATH)|CONDA_PREFIX|VIRTUAL_ENV|PCI_BUS_ID|PET_(RDZV_BACKEND|STANDALONE)|GANGD_LAUNCHER)$`)
 
 func TestRankVariables_MatchTheDriver(t *testing.T) {
 	inSource := append(slices.Clone(taskconfig.RunVariables), taskconfig.ParamPrefix)

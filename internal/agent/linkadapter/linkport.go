@@ -172,7 +172,8 @@ func keeperInput(from msg.Keeper, r *linkpb.KeeperReport) msg.Input {
 	case *linkpb.KeeperReport_Result:
 		m := r.Result
 		return msg.KeeperResult{Keeper: from, Run: runOf(m.Gang, m.Attempt), Artifact: artifact(m.Gang, m.Artifact), Thumbnail: artifact(m.Gang, m.Thumbnail),
-			Warning: m.Artifact.GetWarning(), Incomplete: m.Artifact.GetIncomplete(), FinalPart: m.GetFinalPart(), Exited: m.Exited, Uploading: m.Uploading}
+			Warning: m.Artifact.GetWarning(), Incomplete: m.Artifact.GetIncomplete(), FinalPart: m.GetFinalPart(), Exited: m.Exited, Uploading: m.Uploading,
+			IndependentFiles: fingerprints(m.IndependentFiles)}
 	default:
 		return keeperEndInput(from, r)
 	}

@@ -36,6 +36,8 @@ type attempt struct {
 	gpuWatch  *telemetry.Watch  // the GPU telemetry; nil until it is needed
 	lastLines map[int]string    // each member's latest output, for an ordinary program with a step_timeout
 
+	independentFiles map[int][]gang.FileFingerprint // by member, for those that have succeeded without meeting another
+
 	cause            causeState
 	failure          failure.Kind // empty unless the attempt has failed
 	failedMembers    []int        // the members whose ordinary program has failed without being stopped

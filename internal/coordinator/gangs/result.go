@@ -38,6 +38,7 @@ func (t *Table) RecordProgramSuccess(g *Gang, member int, in msg.KeeperResult) {
 		return
 	}
 	t.addFinalPart(g, member, in)
+	t.noticeSeparateCopies(g, member, in.IndependentFiles)
 	r := t.edit(g)
 	r.Exited = append(slices.Clone(r.Exited), member) // copy first, because copies of the record share the slice
 	if in.Uploading {
@@ -71,7 +72,7 @@ func (t *Table) WarnOfOutput(g *Gang, warning string) {
 	}
 }
 
-// AddNotice records that the runner did not use a part of the request. Each attempt repeats its notices, so
+// AddNotice records a notice for the gang's submitter. Each attempt repeats its notices, so
 // duplicates are ignored.
 func (t *Table) AddNotice(g *Gang, code gang.NoticeCode, message string) {
 	notice := gang.Notice{Code: code, Message: step.Elide(message, gang.MaxNoticeBytes)}

@@ -177,6 +177,8 @@ type (
 		FinalPart bool
 		// Exited is true if an ordinary program has succeeded. Uploading is true if its node then uploads files.
 		Exited, Uploading bool
+		// IndependentFiles describes the files of a program that no other member has connected to, largest first.
+		IndependentFiles []gang.FileFingerprint
 	}
 	KeeperError struct {
 		Keeper

@@ -11,8 +11,9 @@ import (
 	"github.com/gangd/gangd/plugins/driver/spool"
 )
 
-// handOverSuccess moves the files of a program that has succeeded to the node's spool.
-func (k *keeper) handOverSuccess(run *linkpb.Run) (spool.Kept, error) {
+// handOverSuccess moves the files of a program that has succeeded to the node's spool. If the program ran independently
+// of the other members, it also returns the fingerprints of its files.
+func (k *keeper) handOverSuccess(run *linkpb.Run) (spool.Kept, []*linkpb.FileFingerprint, error) {
 	k.handOverMu.Lock()
 	defer k.handOverMu.Unlock()
 	outcome := spool.Outcome{Succeeded: true, DiscardCheckpoint: !run.GetKeepFinalCheckpoint()}
@@ -30,7 +31,9 @@ func (k *keeper) handOverSuccess(run *linkpb.Run) (spool.Kept, error) {
 			k.output.warn(fmt.Sprintf("%s is kept as output, and not as a final checkpoint: %v", checkpoints.EnvDir, err))
 		}
 	}
-	return spool.Keep(k.cfg.AllocDir, k.dir, outcome)
+	independent := k.independence.Files()
+	kept, err := spool.Keep(k.cfg.AllocDir, k.dir, outcome)
+	return kept, independent, err
 }
 
 // handOver moves the files of a run to the node's spool if the actions end that run, and records this in the run's

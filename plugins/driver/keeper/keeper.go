@@ -28,6 +28,7 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/checkpoints"
 	"github.com/gangd/gangd/plugins/driver/keeper/gpus"
 	"github.com/gangd/gangd/plugins/driver/keeper/hooks"
+	"github.com/gangd/gangd/plugins/driver/keeper/independence"
 	"github.com/gangd/gangd/plugins/driver/keeper/launch"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/keeper/models"
@@ -88,6 +89,7 @@ type keeper struct {
 	parking       *models.Parking
 	downloads     *hooks.Downloads
 	checkpoints   *checkpoints.Uploader
+	independence  *independence.Hook
 	ranks         *ranks
 	extraCommands *extraCommands
 	resetter      *resetter

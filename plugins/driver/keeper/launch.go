@@ -10,7 +10,9 @@ import (
 	"github.com/gangd/gangd/plugins/driver/keeper/checkpoints"
 	"github.com/gangd/gangd/plugins/driver/keeper/gpus"
 	"github.com/gangd/gangd/plugins/driver/keeper/hooks"
+	"github.com/gangd/gangd/plugins/driver/keeper/independence"
 	"github.com/gangd/gangd/plugins/driver/keeper/launch"
+	"github.com/gangd/gangd/plugins/driver/keeper/launchers"
 	"github.com/gangd/gangd/plugins/driver/keeper/machine"
 	"github.com/gangd/gangd/plugins/driver/keeper/models"
 	"github.com/gangd/gangd/plugins/driver/process"
@@ -32,6 +34,7 @@ func (k *keeper) assemble(spawner *process.Spawner) []launch.Hook {
 		output: k.output, post: k.post, postDiscards: k.parking.PostDiscards, log: log,
 		children: make(map[int]*process.Child), conns: make(map[int]*runner.Conn),
 	}
+	k.independence = &independence.Hook{Processes: k.ranks.lanePIDs}
 	return []launch.Hook{
 		k.downloads, // comes first because it may take long, and earlier checks would be stale afterwards
 		hooks.AllocID{},
@@ -48,6 +51,8 @@ func (k *keeper) assemble(spawner *process.Spawner) []launch.Hook {
 		hooks.Directories{Checkpoints: k.checkpoints, Spawner: spawner, Warn: warn},
 		hooks.Inputs{AwaitStore: awaitStore},
 		hooks.MPI{Spawner: spawner, Shell: k.extraCommands.shellRunner, Post: k.post, Warn: warn},
+		launchers.Hook{Processes: k.ranks.lanePIDs, Post: k.post},
+		k.independence,
 		hooks.NUMA{Root: "/"},
 		hooks.JobspecFiles{}, // needs the complete environment
 		hooks.Containers{},   // needs all mounts and files

@@ -33,7 +33,7 @@ func (k *keeper) store(ctx context.Context, a machine.Store) machine.Stored {
 		e.Err = k.ranks.stop(ctx, a.Grace) // stops workers, and children that the ranks left behind
 		if e.Err == nil {
 			var kept spool.Kept
-			kept, e.Err = k.handOverSuccess(a.Run)
+			kept, e.IndependentFiles, e.Err = k.handOverSuccess(a.Run)
 			e.Uploading = kept.Files
 			e.FinalPart = kept.FinalPart
 		}

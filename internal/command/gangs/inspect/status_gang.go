@@ -110,6 +110,7 @@ func (cmd *StatusCommand) showGangByID(ctx context.Context, t *terminal.Terminal
 	}
 	t.Section("Artifact", artifactText(g.Artifact))
 	t.Section("Thumbnail", artifactText(g.Thumbnail))
+	t.Section("Warning", view.SeparateCopiesText(g))
 	return nil
 }
 

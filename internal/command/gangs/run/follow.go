@@ -11,6 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/exit"
 	"github.com/gangd/gangd/internal/command/internal/fetch"
 	"github.com/gangd/gangd/internal/command/internal/follow"
+	"github.com/gangd/gangd/internal/command/internal/view"
 	"github.com/gangd/gangd/internal/retry"
 )
 
@@ -35,6 +36,7 @@ func (cmd *Command) follow(ctx context.Context, c *client.Client, gangs []client
 		return cmdline.Fail(ctx, cmd.status, err)
 	}
 	code := cmd.finish(ctx, c, ended)
+	view.WarnOfSeparateCopies(cmd.status, ended...)
 	return f.ExitCode(ctx, code)
 }
 

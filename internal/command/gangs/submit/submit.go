@@ -141,6 +141,7 @@ func followGangs(ctx context.Context, t *terminal.Terminal, c *client.Client, ac
 		return cmdline.Fail(ctx, t, err)
 	}
 	code := reportOutcome(ctx, t, f, ended, opts)
+	view.WarnOfSeparateCopies(t, ended...)
 	return f.ExitCode(ctx, code)
 }
 

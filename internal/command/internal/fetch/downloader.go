@@ -35,6 +35,7 @@ func (d *Downloader) ByID(ctx context.Context, c *client.Client, prefix, path st
 	} else if d.Attempt != 0 && (found.Array != nil || found.Video != nil) {
 		return errors.New("-attempt needs the ID of a single gang")
 	} else if found.Array != nil {
+		defer view.WarnOfSeparateCopies(d.Terminal, found.Array.Gangs...)
 		return d.Array(ctx, c, *found.Array, path)
 	} else if found.Video != nil {
 		err := downloadVideo(ctx, c, *found.Video, d.target(found.Video.ID, path))
@@ -52,6 +53,7 @@ func (d *Downloader) ByID(ctx context.Context, c *client.Client, prefix, path st
 	case err != nil:
 		return err
 	case g.State == client.Succeeded && (d.Attempt == 0 || d.Attempt == g.Attempt):
+		defer view.WarnOfSeparateCopies(d.Terminal, g)
 		err := d.writeResult(ctx, c, g, path)
 		return d.report(id, path, err)
 	case !g.State.Terminal() && d.Attempt == 0:

@@ -4,18 +4,20 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path"
 	"slices"
 	"unicode/utf8"
 
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
+
+	"github.com/gangd/gangd/internal/launcher"
 )
 
 // Check returns an error if the options contradict each other, or if argv cannot be run as it is.
 // Draft.Request validates the individual attributes.
 func (o *Options) Check(argv []string) error {
 	s, shapeErr := o.shape()
+	command := o.launcherOf(argv)
 	switch {
 	case len(argv) == 0:
 		return errors.New("run takes a command, as in: gangd run -gpus 8 -- python train.py")
@@ -25,10 +27,10 @@ func (o *Options) Check(argv []string) error {
 		return errors.New("-t cannot be used with -array")
 	case o.Terminal && *o.texts["processes"] != "node":
 		return errors.New("-t cannot be used with -processes; start torchrun in the terminal")
-	case isTorchrun(argv) && *o.texts["processes"] == "gpu" && s.gpus > 1:
-		return errors.New("-processes gpu replaces torchrun, and both together would train a separate copy on each GPU; omit one of them")
-	case isTorchrun(argv) && slices.Contains(argv, "--standalone") && s.gpusPerNode != 0 && s.gpus > s.gpusPerNode:
-		return errors.New("torchrun --standalone cannot join several nodes; omit --standalone")
+	case command.Name != "" && *o.texts["processes"] == "gpu" && s.gpus > 1:
+		return fmt.Errorf("-processes gpu replaces %s, and both together would train a separate copy on each GPU; omit one of them", command.Name)
+	case command.SingleNodeOption() != "" && s.gpusPerNode != 0 && s.gpus > s.gpusPerNode:
+		return fmt.Errorf("torchrun %[1]s cannot join several nodes; omit %[1]s", command.SingleNodeOption())
 	case o.Project == "" && len(o.Include) > 0:
 		return errors.New("-include cannot be used with -project=, which uploads nothing")
 	case o.imageUser != "" && o.getenv(PasswordVariable) == "":
@@ -50,4 +52,10 @@ func (o *Options) Check(argv []string) error {
 	return nil
 }
 
-func isTorchrun(argv []string) bool { return path.Base(argv[0]) == "torchrun" }
+// launcherOf returns the launcher that argv starts, unless the user has told it to run alone.
+func (o *Options) launcherOf(argv []string) launcher.Command {
+	if o.env["PET_NNODES"] == "1" {
+		return launcher.Command{}
+	}
+	return launcher.Parse(argv)
+}

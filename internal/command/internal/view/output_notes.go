@@ -16,7 +16,9 @@ func OutputNotes(g client.Gang) (notes []string) {
 		notes = append(notes, display.Clean(g.OutputWarning))
 	}
 	for _, notice := range g.Notices {
-		notes = append(notes, display.Clean(notice.Message))
+		if !isSeparateCopies(notice) { // WarnOfSeparateCopies prints it last
+			notes = append(notes, display.Clean(notice.Message))
+		}
 	}
 	for _, o := range g.Outputs {
 		if o.Warning != "" {

@@ -3916,9 +3916,11 @@ type Result struct {
 	// An ordinary program has succeeded, and its keeper has stored nothing itself.
 	Exited bool `protobuf:"varint,6,opt,name=exited,proto3" json:"exited,omitempty"`
 	// With exited: the node uploads the member's files, and its part of the final checkpoint.
-	Uploading     bool `protobuf:"varint,7,opt,name=uploading,proto3" json:"uploading,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Uploading bool `protobuf:"varint,7,opt,name=uploading,proto3" json:"uploading,omitempty"`
+	// With exited: the member's largest files, if no other member was seen to connect to its program.
+	IndependentFiles []*FileFingerprint `protobuf:"bytes,8,rep,name=independent_files,json=independentFiles,proto3" json:"independent_files,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Result) Reset() {
@@ -4000,6 +4002,66 @@ func (x *Result) GetUploading() bool {
 	return false
 }
 
+func (x *Result) GetIndependentFiles() []*FileFingerprint {
+	if x != nil {
+		return x.IndependentFiles
+	}
+	return nil
+}
+
+// FileFingerprint describes a file of a member's output. Files with different fingerprints differ.
+type FileFingerprint struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Fingerprint   uint32                 `protobuf:"varint,2,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FileFingerprint) Reset() {
+	*x = FileFingerprint{}
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FileFingerprint) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FileFingerprint) ProtoMessage() {}
+
+func (x *FileFingerprint) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FileFingerprint.ProtoReflect.Descriptor instead.
+func (*FileFingerprint) Descriptor() ([]byte, []int) {
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *FileFingerprint) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *FileFingerprint) GetFingerprint() uint32 {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return 0
+}
+
 type Artifact struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Key         string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -4016,7 +4078,7 @@ type Artifact struct {
 
 func (x *Artifact) Reset() {
 	*x = Artifact{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4028,7 +4090,7 @@ func (x *Artifact) String() string {
 func (*Artifact) ProtoMessage() {}
 
 func (x *Artifact) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[41]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4041,7 +4103,7 @@ func (x *Artifact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Artifact.ProtoReflect.Descriptor instead.
 func (*Artifact) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{41}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Artifact) GetKey() string {
@@ -4104,7 +4166,7 @@ type ShardsSaved struct {
 
 func (x *ShardsSaved) Reset() {
 	*x = ShardsSaved{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4116,7 +4178,7 @@ func (x *ShardsSaved) String() string {
 func (*ShardsSaved) ProtoMessage() {}
 
 func (x *ShardsSaved) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[42]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4129,7 +4191,7 @@ func (x *ShardsSaved) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardsSaved.ProtoReflect.Descriptor instead.
 func (*ShardsSaved) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{42}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ShardsSaved) GetGang() string {
@@ -4189,7 +4251,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4201,7 +4263,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[43]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4214,7 +4276,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{43}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Shard) GetRank() uint32 {
@@ -4291,7 +4353,7 @@ type SaveStatus struct {
 
 func (x *SaveStatus) Reset() {
 	*x = SaveStatus{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4303,7 +4365,7 @@ func (x *SaveStatus) String() string {
 func (*SaveStatus) ProtoMessage() {}
 
 func (x *SaveStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[44]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4316,7 +4378,7 @@ func (x *SaveStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveStatus.ProtoReflect.Descriptor instead.
 func (*SaveStatus) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{44}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SaveStatus) GetGang() string {
@@ -4448,7 +4510,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4460,7 +4522,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[45]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4473,7 +4535,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{45}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Activity) GetGang() string {
@@ -4526,7 +4588,7 @@ type Interrupted struct {
 
 func (x *Interrupted) Reset() {
 	*x = Interrupted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4538,7 +4600,7 @@ func (x *Interrupted) String() string {
 func (*Interrupted) ProtoMessage() {}
 
 func (x *Interrupted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[46]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4551,7 +4613,7 @@ func (x *Interrupted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Interrupted.ProtoReflect.Descriptor instead.
 func (*Interrupted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{46}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Interrupted) GetGang() string {
@@ -4595,7 +4657,7 @@ type SaveMissed struct {
 
 func (x *SaveMissed) Reset() {
 	*x = SaveMissed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4607,7 +4669,7 @@ func (x *SaveMissed) String() string {
 func (*SaveMissed) ProtoMessage() {}
 
 func (x *SaveMissed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[47]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4620,7 +4682,7 @@ func (x *SaveMissed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveMissed.ProtoReflect.Descriptor instead.
 func (*SaveMissed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{47}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *SaveMissed) GetGang() string {
@@ -4658,7 +4720,7 @@ type CheckpointCommitted struct {
 
 func (x *CheckpointCommitted) Reset() {
 	*x = CheckpointCommitted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4670,7 +4732,7 @@ func (x *CheckpointCommitted) String() string {
 func (*CheckpointCommitted) ProtoMessage() {}
 
 func (x *CheckpointCommitted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[48]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4683,7 +4745,7 @@ func (x *CheckpointCommitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointCommitted.ProtoReflect.Descriptor instead.
 func (*CheckpointCommitted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{48}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *CheckpointCommitted) GetGang() string {
@@ -4733,7 +4795,7 @@ type Prefetched struct {
 
 func (x *Prefetched) Reset() {
 	*x = Prefetched{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4745,7 +4807,7 @@ func (x *Prefetched) String() string {
 func (*Prefetched) ProtoMessage() {}
 
 func (x *Prefetched) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[49]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4758,7 +4820,7 @@ func (x *Prefetched) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prefetched.ProtoReflect.Descriptor instead.
 func (*Prefetched) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{49}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Prefetched) GetGang() string {
@@ -4815,7 +4877,7 @@ type CheckpointProgress struct {
 
 func (x *CheckpointProgress) Reset() {
 	*x = CheckpointProgress{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4827,7 +4889,7 @@ func (x *CheckpointProgress) String() string {
 func (*CheckpointProgress) ProtoMessage() {}
 
 func (x *CheckpointProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[50]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4840,7 +4902,7 @@ func (x *CheckpointProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointProgress.ProtoReflect.Descriptor instead.
 func (*CheckpointProgress) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{50}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *CheckpointProgress) GetGang() string {
@@ -4874,7 +4936,7 @@ type StoreWait struct {
 
 func (x *StoreWait) Reset() {
 	*x = StoreWait{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4886,7 +4948,7 @@ func (x *StoreWait) String() string {
 func (*StoreWait) ProtoMessage() {}
 
 func (x *StoreWait) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[51]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4899,7 +4961,7 @@ func (x *StoreWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreWait.ProtoReflect.Descriptor instead.
 func (*StoreWait) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{51}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *StoreWait) GetGang() string {
@@ -4950,7 +5012,7 @@ type Clocks struct {
 
 func (x *Clocks) Reset() {
 	*x = Clocks{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4962,7 +5024,7 @@ func (x *Clocks) String() string {
 func (*Clocks) ProtoMessage() {}
 
 func (x *Clocks) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[52]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4975,7 +5037,7 @@ func (x *Clocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clocks.ProtoReflect.Descriptor instead.
 func (*Clocks) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{52}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Clocks) GetGpuUuid() string {
@@ -5014,7 +5076,7 @@ type RunnerError struct {
 
 func (x *RunnerError) Reset() {
 	*x = RunnerError{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5026,7 +5088,7 @@ func (x *RunnerError) String() string {
 func (*RunnerError) ProtoMessage() {}
 
 func (x *RunnerError) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[53]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5039,7 +5101,7 @@ func (x *RunnerError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunnerError.ProtoReflect.Descriptor instead.
 func (*RunnerError) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{53}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RunnerError) GetGang() string {
@@ -5127,7 +5189,7 @@ type RunnerWarning struct {
 
 func (x *RunnerWarning) Reset() {
 	*x = RunnerWarning{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5139,7 +5201,7 @@ func (x *RunnerWarning) String() string {
 func (*RunnerWarning) ProtoMessage() {}
 
 func (x *RunnerWarning) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[54]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5152,7 +5214,7 @@ func (x *RunnerWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunnerWarning.ProtoReflect.Descriptor instead.
 func (*RunnerWarning) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{54}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RunnerWarning) GetGang() string {
@@ -5209,7 +5271,7 @@ type RankExit struct {
 
 func (x *RankExit) Reset() {
 	*x = RankExit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5221,7 +5283,7 @@ func (x *RankExit) String() string {
 func (*RankExit) ProtoMessage() {}
 
 func (x *RankExit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[55]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5234,7 +5296,7 @@ func (x *RankExit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankExit.ProtoReflect.Descriptor instead.
 func (*RankExit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{55}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RankExit) GetGang() string {
@@ -5313,7 +5375,7 @@ type Ended struct {
 
 func (x *Ended) Reset() {
 	*x = Ended{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5325,7 +5387,7 @@ func (x *Ended) String() string {
 func (*Ended) ProtoMessage() {}
 
 func (x *Ended) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[56]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5338,7 +5400,7 @@ func (x *Ended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ended.ProtoReflect.Descriptor instead.
 func (*Ended) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{56}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Ended) GetGang() string {
@@ -5405,7 +5467,7 @@ type LaneClosed struct {
 
 func (x *LaneClosed) Reset() {
 	*x = LaneClosed{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5417,7 +5479,7 @@ func (x *LaneClosed) String() string {
 func (*LaneClosed) ProtoMessage() {}
 
 func (x *LaneClosed) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[57]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5430,7 +5492,7 @@ func (x *LaneClosed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaneClosed.ProtoReflect.Descriptor instead.
 func (*LaneClosed) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{57}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *LaneClosed) GetReason() string {
@@ -5474,7 +5536,7 @@ type OrderRefused struct {
 
 func (x *OrderRefused) Reset() {
 	*x = OrderRefused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5486,7 +5548,7 @@ func (x *OrderRefused) String() string {
 func (*OrderRefused) ProtoMessage() {}
 
 func (x *OrderRefused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[58]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5499,7 +5561,7 @@ func (x *OrderRefused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderRefused.ProtoReflect.Descriptor instead.
 func (*OrderRefused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{58}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *OrderRefused) GetGang() string {
@@ -5553,7 +5615,7 @@ type KeeperOrder struct {
 
 func (x *KeeperOrder) Reset() {
 	*x = KeeperOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5565,7 +5627,7 @@ func (x *KeeperOrder) String() string {
 func (*KeeperOrder) ProtoMessage() {}
 
 func (x *KeeperOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[59]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5578,7 +5640,7 @@ func (x *KeeperOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeeperOrder.ProtoReflect.Descriptor instead.
 func (*KeeperOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{59}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *KeeperOrder) GetFence() *Fence {
@@ -5861,7 +5923,7 @@ type FollowLog struct {
 
 func (x *FollowLog) Reset() {
 	*x = FollowLog{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5873,7 +5935,7 @@ func (x *FollowLog) String() string {
 func (*FollowLog) ProtoMessage() {}
 
 func (x *FollowLog) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[60]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5886,7 +5948,7 @@ func (x *FollowLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowLog.ProtoReflect.Descriptor instead.
 func (*FollowLog) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{60}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *FollowLog) GetForMillis() uint32 {
@@ -5906,7 +5968,7 @@ type RunRef struct {
 
 func (x *RunRef) Reset() {
 	*x = RunRef{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5918,7 +5980,7 @@ func (x *RunRef) String() string {
 func (*RunRef) ProtoMessage() {}
 
 func (x *RunRef) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[61]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5931,7 +5993,7 @@ func (x *RunRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRef.ProtoReflect.Descriptor instead.
 func (*RunRef) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{61}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *RunRef) GetGang() string {
@@ -5964,7 +6026,7 @@ type Switch struct {
 
 func (x *Switch) Reset() {
 	*x = Switch{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5976,7 +6038,7 @@ func (x *Switch) String() string {
 func (*Switch) ProtoMessage() {}
 
 func (x *Switch) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[62]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5989,7 +6051,7 @@ func (x *Switch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Switch.ProtoReflect.Descriptor instead.
 func (*Switch) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{62}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Switch) GetRun() *Run {
@@ -6020,7 +6082,7 @@ type Preload struct {
 
 func (x *Preload) Reset() {
 	*x = Preload{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6032,7 +6094,7 @@ func (x *Preload) String() string {
 func (*Preload) ProtoMessage() {}
 
 func (x *Preload) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[63]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6045,7 +6107,7 @@ func (x *Preload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Preload.ProtoReflect.Descriptor instead.
 func (*Preload) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{63}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Preload) GetEvict() []string {
@@ -6090,7 +6152,7 @@ type Admitted struct {
 
 func (x *Admitted) Reset() {
 	*x = Admitted{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6102,7 +6164,7 @@ func (x *Admitted) String() string {
 func (*Admitted) ProtoMessage() {}
 
 func (x *Admitted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[64]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6115,7 +6177,7 @@ func (x *Admitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admitted.ProtoReflect.Descriptor instead.
 func (*Admitted) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{64}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Admitted) GetLeaseMillis() uint32 {
@@ -6171,7 +6233,7 @@ type Refused struct {
 
 func (x *Refused) Reset() {
 	*x = Refused{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6183,7 +6245,7 @@ func (x *Refused) String() string {
 func (*Refused) ProtoMessage() {}
 
 func (x *Refused) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[65]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6196,7 +6258,7 @@ func (x *Refused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refused.ProtoReflect.Descriptor instead.
 func (*Refused) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{65}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Refused) GetReason() string {
@@ -6221,7 +6283,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6233,7 +6295,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[66]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6246,7 +6308,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{66}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Lease) GetLeaseMillis() uint32 {
@@ -6356,7 +6418,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6368,7 +6430,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[67]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6381,7 +6443,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{67}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Run) GetGang() string {
@@ -6667,7 +6729,7 @@ type Pin struct {
 
 func (x *Pin) Reset() {
 	*x = Pin{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6679,7 +6741,7 @@ func (x *Pin) String() string {
 func (*Pin) ProtoMessage() {}
 
 func (x *Pin) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[68]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6692,7 +6754,7 @@ func (x *Pin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pin.ProtoReflect.Descriptor instead.
 func (*Pin) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{68}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Pin) GetKind() string {
@@ -6747,7 +6809,7 @@ type Save struct {
 
 func (x *Save) Reset() {
 	*x = Save{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6759,7 +6821,7 @@ func (x *Save) String() string {
 func (*Save) ProtoMessage() {}
 
 func (x *Save) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[69]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6772,7 +6834,7 @@ func (x *Save) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Save.ProtoReflect.Descriptor instead.
 func (*Save) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{69}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Save) GetGang() string {
@@ -6892,7 +6954,7 @@ type Commit struct {
 
 func (x *Commit) Reset() {
 	*x = Commit{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[70]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6904,7 +6966,7 @@ func (x *Commit) String() string {
 func (*Commit) ProtoMessage() {}
 
 func (x *Commit) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[70]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6917,7 +6979,7 @@ func (x *Commit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Commit.ProtoReflect.Descriptor instead.
 func (*Commit) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{70}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Commit) GetGang() string {
@@ -6977,7 +7039,7 @@ type Cancel struct {
 
 func (x *Cancel) Reset() {
 	*x = Cancel{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[71]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6989,7 +7051,7 @@ func (x *Cancel) String() string {
 func (*Cancel) ProtoMessage() {}
 
 func (x *Cancel) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[71]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7002,7 +7064,7 @@ func (x *Cancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancel.ProtoReflect.Descriptor instead.
 func (*Cancel) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{71}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Cancel) GetGang() string {
@@ -7049,7 +7111,7 @@ type Yield struct {
 
 func (x *Yield) Reset() {
 	*x = Yield{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[72]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7061,7 +7123,7 @@ func (x *Yield) String() string {
 func (*Yield) ProtoMessage() {}
 
 func (x *Yield) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[72]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7074,7 +7136,7 @@ func (x *Yield) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Yield.ProtoReflect.Descriptor instead.
 func (*Yield) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{72}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Yield) GetGang() string {
@@ -7120,7 +7182,7 @@ type OpenExec struct {
 
 func (x *OpenExec) Reset() {
 	*x = OpenExec{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[73]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7132,7 +7194,7 @@ func (x *OpenExec) String() string {
 func (*OpenExec) ProtoMessage() {}
 
 func (x *OpenExec) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[73]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7145,7 +7207,7 @@ func (x *OpenExec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenExec.ProtoReflect.Descriptor instead.
 func (*OpenExec) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{73}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *OpenExec) GetSession() string {
@@ -7196,7 +7258,7 @@ type ExecOutput struct {
 
 func (x *ExecOutput) Reset() {
 	*x = ExecOutput{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[74]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7208,7 +7270,7 @@ func (x *ExecOutput) String() string {
 func (*ExecOutput) ProtoMessage() {}
 
 func (x *ExecOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[74]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7221,7 +7283,7 @@ func (x *ExecOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecOutput.ProtoReflect.Descriptor instead.
 func (*ExecOutput) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{74}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ExecOutput) GetSession() string {
@@ -7291,7 +7353,7 @@ type ExecInput struct {
 
 func (x *ExecInput) Reset() {
 	*x = ExecInput{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[75]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7303,7 +7365,7 @@ func (x *ExecInput) String() string {
 func (*ExecInput) ProtoMessage() {}
 
 func (x *ExecInput) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[75]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7316,7 +7378,7 @@ func (x *ExecInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecInput.ProtoReflect.Descriptor instead.
 func (*ExecInput) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{75}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ExecInput) GetCommand() [][]byte {
@@ -7378,7 +7440,7 @@ type Close struct {
 
 func (x *Close) Reset() {
 	*x = Close{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[76]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7390,7 +7452,7 @@ func (x *Close) String() string {
 func (*Close) ProtoMessage() {}
 
 func (x *Close) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[76]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7403,7 +7465,7 @@ func (x *Close) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Close.ProtoReflect.Descriptor instead.
 func (*Close) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{76}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Close) GetReason() string {
@@ -7423,7 +7485,7 @@ type HandleReport struct {
 
 func (x *HandleReport) Reset() {
 	*x = HandleReport{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[77]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7435,7 +7497,7 @@ func (x *HandleReport) String() string {
 func (*HandleReport) ProtoMessage() {}
 
 func (x *HandleReport) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[77]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7448,7 +7510,7 @@ func (x *HandleReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleReport.ProtoReflect.Descriptor instead.
 func (*HandleReport) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{77}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *HandleReport) GetQuery() *HandleQuery {
@@ -7478,7 +7540,7 @@ type HandleQuery struct {
 
 func (x *HandleQuery) Reset() {
 	*x = HandleQuery{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[78]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7490,7 +7552,7 @@ func (x *HandleQuery) String() string {
 func (*HandleQuery) ProtoMessage() {}
 
 func (x *HandleQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[78]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7503,7 +7565,7 @@ func (x *HandleQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleQuery.ProtoReflect.Descriptor instead.
 func (*HandleQuery) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{78}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *HandleQuery) GetId() uint64 {
@@ -7561,7 +7623,7 @@ type HandleOrder struct {
 
 func (x *HandleOrder) Reset() {
 	*x = HandleOrder{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[79]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7573,7 +7635,7 @@ func (x *HandleOrder) String() string {
 func (*HandleOrder) ProtoMessage() {}
 
 func (x *HandleOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[79]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7586,7 +7648,7 @@ func (x *HandleOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleOrder.ProtoReflect.Descriptor instead.
 func (*HandleOrder) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{79}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *HandleOrder) GetOrder() isHandleOrder_Order {
@@ -7656,7 +7718,7 @@ type HandleStatus struct {
 
 func (x *HandleStatus) Reset() {
 	*x = HandleStatus{}
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[80]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7668,7 +7730,7 @@ func (x *HandleStatus) String() string {
 func (*HandleStatus) ProtoMessage() {}
 
 func (x *HandleStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[80]
+	mi := &file_internal_node_link_linkpb_link_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7681,7 +7743,7 @@ func (x *HandleStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandleStatus.ProtoReflect.Descriptor instead.
 func (*HandleStatus) Descriptor() ([]byte, []int) {
-	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{80}
+	return file_internal_node_link_linkpb_link_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *HandleStatus) GetId() uint64 {
@@ -8103,7 +8165,7 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\x01i\x18\x01 \x01(\rR\x01i\x12\x16\n" +
 	"\x06millis\x18\x02 \x01(\x01R\x06millis\x12\x10\n" +
 	"\x03crc\x18\x03 \x01(\rR\x03crc\x12\x16\n" +
-	"\x06finite\x18\x04 \x01(\bR\x06finite\"\x8b\x02\n" +
+	"\x06finite\x18\x04 \x01(\bR\x06finite\"\xd8\x02\n" +
 	"\x06Result\x12\x12\n" +
 	"\x04gang\x18\x01 \x01(\tR\x04gang\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x123\n" +
@@ -8112,8 +8174,12 @@ const file_internal_node_link_linkpb_link_proto_rawDesc = "" +
 	"\n" +
 	"final_part\x18\x05 \x01(\bH\x00R\tfinalPart\x88\x01\x01\x12\x16\n" +
 	"\x06exited\x18\x06 \x01(\bR\x06exited\x12\x1c\n" +
-	"\tuploading\x18\a \x01(\bR\tuploadingB\r\n" +
-	"\v_final_part\"\xa7\x01\n" +
+	"\tuploading\x18\a \x01(\bR\tuploading\x12K\n" +
+	"\x11independent_files\x18\b \x03(\v2\x1e.gangd.link.v1.FileFingerprintR\x10independentFilesB\r\n" +
+	"\v_final_part\"G\n" +
+	"\x0fFileFingerprint\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
+	"\vfingerprint\x18\x02 \x01(\rR\vfingerprint\"\xa7\x01\n" +
 	"\bArtifact\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\tR\x06sha256\x12\x14\n" +
@@ -8482,7 +8548,7 @@ func file_internal_node_link_linkpb_link_proto_rawDescGZIP() []byte {
 }
 
 var file_internal_node_link_linkpb_link_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 83)
+var file_internal_node_link_linkpb_link_proto_msgTypes = make([]protoimpl.MessageInfo, 84)
 var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(LaneState)(0),              // 0: gangd.link.v1.LaneState
 	(Outcome)(0),                // 1: gangd.link.v1.Outcome
@@ -8527,48 +8593,49 @@ var file_internal_node_link_linkpb_link_proto_goTypes = []any{
 	(*RankStep)(nil),            // 40: gangd.link.v1.RankStep
 	(*PastStep)(nil),            // 41: gangd.link.v1.PastStep
 	(*Result)(nil),              // 42: gangd.link.v1.Result
-	(*Artifact)(nil),            // 43: gangd.link.v1.Artifact
-	(*ShardsSaved)(nil),         // 44: gangd.link.v1.ShardsSaved
-	(*Shard)(nil),               // 45: gangd.link.v1.Shard
-	(*SaveStatus)(nil),          // 46: gangd.link.v1.SaveStatus
-	(*Activity)(nil),            // 47: gangd.link.v1.Activity
-	(*Interrupted)(nil),         // 48: gangd.link.v1.Interrupted
-	(*SaveMissed)(nil),          // 49: gangd.link.v1.SaveMissed
-	(*CheckpointCommitted)(nil), // 50: gangd.link.v1.CheckpointCommitted
-	(*Prefetched)(nil),          // 51: gangd.link.v1.Prefetched
-	(*CheckpointProgress)(nil),  // 52: gangd.link.v1.CheckpointProgress
-	(*StoreWait)(nil),           // 53: gangd.link.v1.StoreWait
-	(*Clocks)(nil),              // 54: gangd.link.v1.Clocks
-	(*RunnerError)(nil),         // 55: gangd.link.v1.RunnerError
-	(*RunnerWarning)(nil),       // 56: gangd.link.v1.RunnerWarning
-	(*RankExit)(nil),            // 57: gangd.link.v1.RankExit
-	(*Ended)(nil),               // 58: gangd.link.v1.Ended
-	(*LaneClosed)(nil),          // 59: gangd.link.v1.LaneClosed
-	(*OrderRefused)(nil),        // 60: gangd.link.v1.OrderRefused
-	(*KeeperOrder)(nil),         // 61: gangd.link.v1.KeeperOrder
-	(*FollowLog)(nil),           // 62: gangd.link.v1.FollowLog
-	(*RunRef)(nil),              // 63: gangd.link.v1.RunRef
-	(*Switch)(nil),              // 64: gangd.link.v1.Switch
-	(*Preload)(nil),             // 65: gangd.link.v1.Preload
-	(*Admitted)(nil),            // 66: gangd.link.v1.Admitted
-	(*Refused)(nil),             // 67: gangd.link.v1.Refused
-	(*Lease)(nil),               // 68: gangd.link.v1.Lease
-	(*Run)(nil),                 // 69: gangd.link.v1.Run
-	(*Pin)(nil),                 // 70: gangd.link.v1.Pin
-	(*Save)(nil),                // 71: gangd.link.v1.Save
-	(*Commit)(nil),              // 72: gangd.link.v1.Commit
-	(*Cancel)(nil),              // 73: gangd.link.v1.Cancel
-	(*Yield)(nil),               // 74: gangd.link.v1.Yield
-	(*OpenExec)(nil),            // 75: gangd.link.v1.OpenExec
-	(*ExecOutput)(nil),          // 76: gangd.link.v1.ExecOutput
-	(*ExecInput)(nil),           // 77: gangd.link.v1.ExecInput
-	(*Close)(nil),               // 78: gangd.link.v1.Close
-	(*HandleReport)(nil),        // 79: gangd.link.v1.HandleReport
-	(*HandleQuery)(nil),         // 80: gangd.link.v1.HandleQuery
-	(*HandleOrder)(nil),         // 81: gangd.link.v1.HandleOrder
-	(*HandleStatus)(nil),        // 82: gangd.link.v1.HandleStatus
-	nil,                         // 83: gangd.link.v1.Admit.PortsEntry
-	nil,                         // 84: gangd.link.v1.Run.InputsEntry
+	(*FileFingerprint)(nil),     // 43: gangd.link.v1.FileFingerprint
+	(*Artifact)(nil),            // 44: gangd.link.v1.Artifact
+	(*ShardsSaved)(nil),         // 45: gangd.link.v1.ShardsSaved
+	(*Shard)(nil),               // 46: gangd.link.v1.Shard
+	(*SaveStatus)(nil),          // 47: gangd.link.v1.SaveStatus
+	(*Activity)(nil),            // 48: gangd.link.v1.Activity
+	(*Interrupted)(nil),         // 49: gangd.link.v1.Interrupted
+	(*SaveMissed)(nil),          // 50: gangd.link.v1.SaveMissed
+	(*CheckpointCommitted)(nil), // 51: gangd.link.v1.CheckpointCommitted
+	(*Prefetched)(nil),          // 52: gangd.link.v1.Prefetched
+	(*CheckpointProgress)(nil),  // 53: gangd.link.v1.CheckpointProgress
+	(*StoreWait)(nil),           // 54: gangd.link.v1.StoreWait
+	(*Clocks)(nil),              // 55: gangd.link.v1.Clocks
+	(*RunnerError)(nil),         // 56: gangd.link.v1.RunnerError
+	(*RunnerWarning)(nil),       // 57: gangd.link.v1.RunnerWarning
+	(*RankExit)(nil),            // 58: gangd.link.v1.RankExit
+	(*Ended)(nil),               // 59: gangd.link.v1.Ended
+	(*LaneClosed)(nil),          // 60: gangd.link.v1.LaneClosed
+	(*OrderRefused)(nil),        // 61: gangd.link.v1.OrderRefused
+	(*KeeperOrder)(nil),         // 62: gangd.link.v1.KeeperOrder
+	(*FollowLog)(nil),           // 63: gangd.link.v1.FollowLog
+	(*RunRef)(nil),              // 64: gangd.link.v1.RunRef
+	(*Switch)(nil),              // 65: gangd.link.v1.Switch
+	(*Preload)(nil),             // 66: gangd.link.v1.Preload
+	(*Admitted)(nil),            // 67: gangd.link.v1.Admitted
+	(*Refused)(nil),             // 68: gangd.link.v1.Refused
+	(*Lease)(nil),               // 69: gangd.link.v1.Lease
+	(*Run)(nil),                 // 70: gangd.link.v1.Run
+	(*Pin)(nil),                 // 71: gangd.link.v1.Pin
+	(*Save)(nil),                // 72: gangd.link.v1.Save
+	(*Commit)(nil),              // 73: gangd.link.v1.Commit
+	(*Cancel)(nil),              // 74: gangd.link.v1.Cancel
+	(*Yield)(nil),               // 75: gangd.link.v1.Yield
+	(*OpenExec)(nil),            // 76: gangd.link.v1.OpenExec
+	(*ExecOutput)(nil),          // 77: gangd.link.v1.ExecOutput
+	(*ExecInput)(nil),           // 78: gangd.link.v1.ExecInput
+	(*Close)(nil),               // 79: gangd.link.v1.Close
+	(*HandleReport)(nil),        // 80: gangd.link.v1.HandleReport
+	(*HandleQuery)(nil),         // 81: gangd.link.v1.HandleQuery
+	(*HandleOrder)(nil),         // 82: gangd.link.v1.HandleOrder
+	(*HandleStatus)(nil),        // 83: gangd.link.v1.HandleStatus
+	nil,                         // 84: gangd.link.v1.Admit.PortsEntry
+	nil,                         // 85: gangd.link.v1.Run.InputsEntry
 }
 var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	2,  // 0: gangd.link.v1.Leader.fence:type_name -> gangd.link.v1.Fence
@@ -8602,80 +8669,81 @@ var file_internal_node_link_linkpb_link_proto_depIdxs = []int32{
 	38, // 28: gangd.link.v1.KeeperReport.stage:type_name -> gangd.link.v1.Stage
 	39, // 29: gangd.link.v1.KeeperReport.step:type_name -> gangd.link.v1.Step
 	42, // 30: gangd.link.v1.KeeperReport.result:type_name -> gangd.link.v1.Result
-	55, // 31: gangd.link.v1.KeeperReport.error:type_name -> gangd.link.v1.RunnerError
-	57, // 32: gangd.link.v1.KeeperReport.rank_exit:type_name -> gangd.link.v1.RankExit
-	58, // 33: gangd.link.v1.KeeperReport.ended:type_name -> gangd.link.v1.Ended
-	59, // 34: gangd.link.v1.KeeperReport.closed:type_name -> gangd.link.v1.LaneClosed
-	60, // 35: gangd.link.v1.KeeperReport.refused:type_name -> gangd.link.v1.OrderRefused
-	44, // 36: gangd.link.v1.KeeperReport.saved:type_name -> gangd.link.v1.ShardsSaved
-	49, // 37: gangd.link.v1.KeeperReport.missed:type_name -> gangd.link.v1.SaveMissed
-	50, // 38: gangd.link.v1.KeeperReport.committed:type_name -> gangd.link.v1.CheckpointCommitted
-	46, // 39: gangd.link.v1.KeeperReport.save_status:type_name -> gangd.link.v1.SaveStatus
-	48, // 40: gangd.link.v1.KeeperReport.interrupted:type_name -> gangd.link.v1.Interrupted
-	54, // 41: gangd.link.v1.KeeperReport.clocks:type_name -> gangd.link.v1.Clocks
-	51, // 42: gangd.link.v1.KeeperReport.prefetched:type_name -> gangd.link.v1.Prefetched
-	52, // 43: gangd.link.v1.KeeperReport.checkpoint_progress:type_name -> gangd.link.v1.CheckpointProgress
-	53, // 44: gangd.link.v1.KeeperReport.store_wait:type_name -> gangd.link.v1.StoreWait
-	47, // 45: gangd.link.v1.KeeperReport.activity:type_name -> gangd.link.v1.Activity
-	56, // 46: gangd.link.v1.KeeperReport.warning:type_name -> gangd.link.v1.RunnerWarning
+	56, // 31: gangd.link.v1.KeeperReport.error:type_name -> gangd.link.v1.RunnerError
+	58, // 32: gangd.link.v1.KeeperReport.rank_exit:type_name -> gangd.link.v1.RankExit
+	59, // 33: gangd.link.v1.KeeperReport.ended:type_name -> gangd.link.v1.Ended
+	60, // 34: gangd.link.v1.KeeperReport.closed:type_name -> gangd.link.v1.LaneClosed
+	61, // 35: gangd.link.v1.KeeperReport.refused:type_name -> gangd.link.v1.OrderRefused
+	45, // 36: gangd.link.v1.KeeperReport.saved:type_name -> gangd.link.v1.ShardsSaved
+	50, // 37: gangd.link.v1.KeeperReport.missed:type_name -> gangd.link.v1.SaveMissed
+	51, // 38: gangd.link.v1.KeeperReport.committed:type_name -> gangd.link.v1.CheckpointCommitted
+	47, // 39: gangd.link.v1.KeeperReport.save_status:type_name -> gangd.link.v1.SaveStatus
+	49, // 40: gangd.link.v1.KeeperReport.interrupted:type_name -> gangd.link.v1.Interrupted
+	55, // 41: gangd.link.v1.KeeperReport.clocks:type_name -> gangd.link.v1.Clocks
+	52, // 42: gangd.link.v1.KeeperReport.prefetched:type_name -> gangd.link.v1.Prefetched
+	53, // 43: gangd.link.v1.KeeperReport.checkpoint_progress:type_name -> gangd.link.v1.CheckpointProgress
+	54, // 44: gangd.link.v1.KeeperReport.store_wait:type_name -> gangd.link.v1.StoreWait
+	48, // 45: gangd.link.v1.KeeperReport.activity:type_name -> gangd.link.v1.Activity
+	57, // 46: gangd.link.v1.KeeperReport.warning:type_name -> gangd.link.v1.RunnerWarning
 	34, // 47: gangd.link.v1.KeeperReport.parking:type_name -> gangd.link.v1.Parking
 	36, // 48: gangd.link.v1.KeeperReport.switch_failed:type_name -> gangd.link.v1.SwitchFailed
-	63, // 49: gangd.link.v1.KeeperReport.ranks_done:type_name -> gangd.link.v1.RunRef
+	64, // 49: gangd.link.v1.KeeperReport.ranks_done:type_name -> gangd.link.v1.RunRef
 	13, // 50: gangd.link.v1.KeeperReport.disk_pressure:type_name -> gangd.link.v1.DiskPressure
 	30, // 51: gangd.link.v1.KeeperReport.paused:type_name -> gangd.link.v1.Paused
 	29, // 52: gangd.link.v1.KeeperReport.log_stored:type_name -> gangd.link.v1.LogStored
 	0,  // 53: gangd.link.v1.Admit.state:type_name -> gangd.link.v1.LaneState
 	2,  // 54: gangd.link.v1.Admit.fence:type_name -> gangd.link.v1.Fence
-	83, // 55: gangd.link.v1.Admit.ports:type_name -> gangd.link.v1.Admit.PortsEntry
+	84, // 55: gangd.link.v1.Admit.ports:type_name -> gangd.link.v1.Admit.PortsEntry
 	35, // 56: gangd.link.v1.Parking.models:type_name -> gangd.link.v1.ParkedModel
 	41, // 57: gangd.link.v1.Step.past:type_name -> gangd.link.v1.PastStep
 	40, // 58: gangd.link.v1.Step.others:type_name -> gangd.link.v1.RankStep
 	41, // 59: gangd.link.v1.RankStep.past:type_name -> gangd.link.v1.PastStep
-	43, // 60: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
-	43, // 61: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
-	45, // 62: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
-	1,  // 63: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
-	2,  // 64: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
-	3,  // 65: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
-	66, // 66: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
-	67, // 67: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
-	68, // 68: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
-	69, // 69: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
-	73, // 70: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
-	78, // 71: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
-	71, // 72: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
-	72, // 73: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
-	74, // 74: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
-	69, // 75: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
-	75, // 76: gangd.link.v1.KeeperOrder.open_exec:type_name -> gangd.link.v1.OpenExec
-	64, // 77: gangd.link.v1.KeeperOrder.switch:type_name -> gangd.link.v1.Switch
-	65, // 78: gangd.link.v1.KeeperOrder.preload:type_name -> gangd.link.v1.Preload
-	63, // 79: gangd.link.v1.KeeperOrder.complete:type_name -> gangd.link.v1.RunRef
-	62, // 80: gangd.link.v1.KeeperOrder.follow_log:type_name -> gangd.link.v1.FollowLog
-	69, // 81: gangd.link.v1.Switch.run:type_name -> gangd.link.v1.Run
-	70, // 82: gangd.link.v1.Preload.pins:type_name -> gangd.link.v1.Pin
-	69, // 83: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
-	84, // 84: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
-	70, // 85: gangd.link.v1.Run.pins:type_name -> gangd.link.v1.Pin
-	80, // 86: gangd.link.v1.HandleReport.query:type_name -> gangd.link.v1.HandleQuery
-	3,  // 87: gangd.link.v1.HandleOrder.leader:type_name -> gangd.link.v1.Leader
-	82, // 88: gangd.link.v1.HandleOrder.status:type_name -> gangd.link.v1.HandleStatus
-	43, // 89: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
-	4,  // 90: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
-	25, // 91: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
-	28, // 92: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
-	76, // 93: gangd.link.v1.Link.Exec:input_type -> gangd.link.v1.ExecOutput
-	79, // 94: gangd.link.v1.Link.Handles:input_type -> gangd.link.v1.HandleReport
-	17, // 95: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
-	27, // 96: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
-	61, // 97: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
-	77, // 98: gangd.link.v1.Link.Exec:output_type -> gangd.link.v1.ExecInput
-	81, // 99: gangd.link.v1.Link.Handles:output_type -> gangd.link.v1.HandleOrder
-	95, // [95:100] is the sub-list for method output_type
-	90, // [90:95] is the sub-list for method input_type
-	90, // [90:90] is the sub-list for extension type_name
-	90, // [90:90] is the sub-list for extension extendee
-	0,  // [0:90] is the sub-list for field type_name
+	44, // 60: gangd.link.v1.Result.artifact:type_name -> gangd.link.v1.Artifact
+	44, // 61: gangd.link.v1.Result.thumbnail:type_name -> gangd.link.v1.Artifact
+	43, // 62: gangd.link.v1.Result.independent_files:type_name -> gangd.link.v1.FileFingerprint
+	46, // 63: gangd.link.v1.ShardsSaved.shards:type_name -> gangd.link.v1.Shard
+	1,  // 64: gangd.link.v1.Ended.outcome:type_name -> gangd.link.v1.Outcome
+	2,  // 65: gangd.link.v1.KeeperOrder.fence:type_name -> gangd.link.v1.Fence
+	3,  // 66: gangd.link.v1.KeeperOrder.leader:type_name -> gangd.link.v1.Leader
+	67, // 67: gangd.link.v1.KeeperOrder.admitted:type_name -> gangd.link.v1.Admitted
+	68, // 68: gangd.link.v1.KeeperOrder.not_admitted:type_name -> gangd.link.v1.Refused
+	69, // 69: gangd.link.v1.KeeperOrder.lease:type_name -> gangd.link.v1.Lease
+	70, // 70: gangd.link.v1.KeeperOrder.run:type_name -> gangd.link.v1.Run
+	74, // 71: gangd.link.v1.KeeperOrder.cancel:type_name -> gangd.link.v1.Cancel
+	79, // 72: gangd.link.v1.KeeperOrder.close:type_name -> gangd.link.v1.Close
+	72, // 73: gangd.link.v1.KeeperOrder.save:type_name -> gangd.link.v1.Save
+	73, // 74: gangd.link.v1.KeeperOrder.commit:type_name -> gangd.link.v1.Commit
+	75, // 75: gangd.link.v1.KeeperOrder.yield:type_name -> gangd.link.v1.Yield
+	70, // 76: gangd.link.v1.KeeperOrder.prefetch:type_name -> gangd.link.v1.Run
+	76, // 77: gangd.link.v1.KeeperOrder.open_exec:type_name -> gangd.link.v1.OpenExec
+	65, // 78: gangd.link.v1.KeeperOrder.switch:type_name -> gangd.link.v1.Switch
+	66, // 79: gangd.link.v1.KeeperOrder.preload:type_name -> gangd.link.v1.Preload
+	64, // 80: gangd.link.v1.KeeperOrder.complete:type_name -> gangd.link.v1.RunRef
+	63, // 81: gangd.link.v1.KeeperOrder.follow_log:type_name -> gangd.link.v1.FollowLog
+	70, // 82: gangd.link.v1.Switch.run:type_name -> gangd.link.v1.Run
+	71, // 83: gangd.link.v1.Preload.pins:type_name -> gangd.link.v1.Pin
+	70, // 84: gangd.link.v1.Admitted.opened_for:type_name -> gangd.link.v1.Run
+	85, // 85: gangd.link.v1.Run.inputs:type_name -> gangd.link.v1.Run.InputsEntry
+	71, // 86: gangd.link.v1.Run.pins:type_name -> gangd.link.v1.Pin
+	81, // 87: gangd.link.v1.HandleReport.query:type_name -> gangd.link.v1.HandleQuery
+	3,  // 88: gangd.link.v1.HandleOrder.leader:type_name -> gangd.link.v1.Leader
+	83, // 89: gangd.link.v1.HandleOrder.status:type_name -> gangd.link.v1.HandleStatus
+	44, // 90: gangd.link.v1.Run.InputsEntry.value:type_name -> gangd.link.v1.Artifact
+	4,  // 91: gangd.link.v1.Link.Node:input_type -> gangd.link.v1.NodeReport
+	25, // 92: gangd.link.v1.Link.Device:input_type -> gangd.link.v1.DeviceReport
+	28, // 93: gangd.link.v1.Link.Keeper:input_type -> gangd.link.v1.KeeperReport
+	77, // 94: gangd.link.v1.Link.Exec:input_type -> gangd.link.v1.ExecOutput
+	80, // 95: gangd.link.v1.Link.Handles:input_type -> gangd.link.v1.HandleReport
+	17, // 96: gangd.link.v1.Link.Node:output_type -> gangd.link.v1.NodeOrder
+	27, // 97: gangd.link.v1.Link.Device:output_type -> gangd.link.v1.DeviceOrder
+	62, // 98: gangd.link.v1.Link.Keeper:output_type -> gangd.link.v1.KeeperOrder
+	78, // 99: gangd.link.v1.Link.Exec:output_type -> gangd.link.v1.ExecInput
+	82, // 100: gangd.link.v1.Link.Handles:output_type -> gangd.link.v1.HandleOrder
+	96, // [96:101] is the sub-list for method output_type
+	91, // [91:96] is the sub-list for method input_type
+	91, // [91:91] is the sub-list for extension type_name
+	91, // [91:91] is the sub-list for extension extendee
+	0,  // [0:91] is the sub-list for field type_name
 }
 
 func init() { file_internal_node_link_linkpb_link_proto_init() }
@@ -8725,8 +8793,8 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		(*KeeperReport_LogStored)(nil),
 	}
 	file_internal_node_link_linkpb_link_proto_msgTypes[40].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[53].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[59].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[54].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[60].OneofWrappers = []any{
 		(*KeeperOrder_Leader)(nil),
 		(*KeeperOrder_Admitted)(nil),
 		(*KeeperOrder_NotAdmitted)(nil),
@@ -8744,10 +8812,10 @@ func file_internal_node_link_linkpb_link_proto_init() {
 		(*KeeperOrder_Complete)(nil),
 		(*KeeperOrder_FollowLog)(nil),
 	}
-	file_internal_node_link_linkpb_link_proto_msgTypes[64].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[69].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[74].OneofWrappers = []any{}
-	file_internal_node_link_linkpb_link_proto_msgTypes[79].OneofWrappers = []any{
+	file_internal_node_link_linkpb_link_proto_msgTypes[65].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[70].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[75].OneofWrappers = []any{}
+	file_internal_node_link_linkpb_link_proto_msgTypes[80].OneofWrappers = []any{
 		(*HandleOrder_Leader)(nil),
 		(*HandleOrder_Status)(nil),
 	}
@@ -8757,7 +8825,7 @@ func file_internal_node_link_linkpb_link_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_node_link_linkpb_link_proto_rawDesc), len(file_internal_node_link_linkpb_link_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   83,
+			NumMessages:   84,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -67,6 +67,8 @@ type RunDraft struct {
 	Output []taskdir.OutputDir
 	// Env holds variables for all ranks. They override the program's.
 	Env map[string]string
+	// PythonPath, if set, becomes the first entry of PYTHONPATH, whoever else sets that variable.
+	PythonPath string
 	// EnterRank, if set, creates the mounts for the rank that starts next, and returns that rank's own variables.
 	EnterRank func(local int) map[string]string
 	// BindInLauncher, if set, adds a rank's mounts to the launcher at the start of its command.

@@ -42,9 +42,7 @@ func (d *RunDraft) env(local int, rankVars map[string]string) map[string]string 
 	for _, layer := range []map[string]string{d.IsolationEnv, d.Localities[local].Env, d.Program.Env, identity, d.fixedEnv(), d.ModelEnv, rankVars} {
 		maps.Copy(env, layer)
 	}
-	if d.Overrides.SpawnsWorkers && d.Lane.Ranks() == 1 {
-		d.addTorchrunDefaults(env)
-	}
+	d.addTorchrunDefaults(env)
 	return env
 }
 
@@ -178,6 +176,20 @@ func (d *RunDraft) addJobspecEnv(env map[string]string) {
 	}
 	env["NOMAD_ALLOC_INDEX"] = strconv.Itoa(index)
 	env["NOMAD_ALLOC_NAME"] = fmt.Sprintf("%s.%s[%d]", j.Env["NOMAD_JOB_ID"], j.Env["NOMAD_GROUP_NAME"], index)
+}
+
+// prependPythonPath puts d.PythonPath before any PYTHONPATH that the NAME=VALUE pairs in env have.
+func (d *RunDraft) prependPythonPath(env []string) []string {
+	if d.PythonPath == "" {
+		return env
+	}
+	variables := envMap(env)
+	paths := d.sharedPaths(d.PythonPath)
+	if own := variables["PYTHONPATH"]; own != "" {
+		paths = append(paths, own)
+	}
+	variables["PYTHONPATH"] = strings.Join(paths, ":")
+	return envList(variables)
 }
 
 // envMap parses NAME=VALUE pairs. The last value of a variable wins.

@@ -2,6 +2,7 @@ package launch
 
 import (
 	"cmp"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +16,11 @@ import (
 var workerVariables = []string{
 	"RANK", "WORLD_SIZE", "LOCAL_RANK", "LOCAL_WORLD_SIZE", "ROLE_NAME", "ROLE_RANK", "ROLE_WORLD_SIZE",
 	"TORCHELASTIC_RUN_ID", "TORCHELASTIC_RESTART_COUNT", "TORCHELASTIC_MAX_RESTARTS", "TORCHELASTIC_USE_AGENT_STORE",
+}
+
+// rendezvousVariables are the defaults of torchrun's options for joining nodes.
+var rendezvousVariables = []string{
+	"PET_NNODES", "PET_MASTER_ADDR", "PET_MASTER_PORT", "PET_STANDALONE", "PET_RDZV_BACKEND", "PET_RDZV_ENDPOINT",
 }
 
 // omits reports whether the ranks start without one of torchrun's variables, unless the gang's env sets it.
@@ -49,20 +55,46 @@ func isRemoval(variable string) bool {
 	return value == "" && (gang.IsTorchrunVariable(name) || strings.HasPrefix(name, "PET_"))
 }
 
-// addTorchrunDefaults sets the variables that make torchrun, without options, start a worker for each of a member's
-// GPUs and join the other members. torchrun takes the default of each option --NAME from PET_NAME.
+// addTorchrunDefaults sets the variables that make torchrun, without options, join the other members. torchrun takes
+// the default of each option --NAME from PET_NAME. Package launchers applies the same variables to other launchers.
+//
+// With spawns_workers, every launcher must join. Otherwise PET_NNODES is the range "1:MEMBERS": a launcher without
+// options still joins all members, but torchrun --standalone runs alone, as it does under Nomad.
 func (d *RunDraft) addTorchrunDefaults(env map[string]string) {
+	if d.Lane.Resident() || d.Lane.Ranks() > 1 {
+		return
+	}
 	current := func(name string) string { return cmp.Or(d.Overrides.Env[name], env[name]) }
+	members := current("GROUP_WORLD_SIZE")
 	defaults := map[string]string{
-		"PET_NPROC_PER_NODE": strconv.Itoa(len(d.Lane.GPUs)),
-		"PET_NNODES":         current("GROUP_WORLD_SIZE"),
-		"PET_NODE_RANK":      current("GROUP_RANK"),
-		"PET_MASTER_ADDR":    current("MASTER_ADDR"),
-		"PET_MASTER_PORT":    current("MASTER_PORT"),
+		"PET_NNODES":      members,
+		"PET_NODE_RANK":   current("GROUP_RANK"),
+		"PET_MASTER_ADDR": current("MASTER_ADDR"),
+		"PET_MASTER_PORT": current("MASTER_PORT"),
+	}
+	addsEndpoint := d.Run.GetWorld() > 1 && !d.configuresRendezvous()
+	switch {
+	case d.Overrides.SpawnsWorkers:
+		defaults["PET_NPROC_PER_NODE"] = strconv.Itoa(len(d.Lane.GPUs))
+	case addsEndpoint:
+		defaults["PET_NNODES"] = "1:" + members
+	default:
+		return
+	}
+	if addsEndpoint { // Accelerate passes its own --master-port to torchrun, and the endpoint takes precedence
+		defaults["PET_RDZV_ENDPOINT"] = net.JoinHostPort(current("MASTER_ADDR"), current("MASTER_PORT"))
 	}
 	for name, value := range defaults {
 		if _, set := env[name]; !set && value != "" {
 			env[name] = value
 		}
 	}
+}
+
+// configuresRendezvous reports whether the gang or its template tells torchrun which nodes to join.
+func (d *RunDraft) configuresRendezvous() bool {
+	return slices.ContainsFunc(rendezvousVariables, func(name string) bool {
+		_, set := d.Program.LookupEnv(name)
+		return set
+	})
 }

@@ -113,6 +113,8 @@ type (
 		// they include a part of the final checkpoint.
 		Uploading, FinalPart bool
 		Err                  error
+		// IndependentFiles is the field of that name in linkpb.Result.
+		IndependentFiles []*linkpb.FileFingerprint
 		// HeldBytes is the memory that the ranks hold after the run.
 		HeldBytes uint64
 	}

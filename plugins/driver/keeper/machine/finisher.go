@@ -122,6 +122,7 @@ func (f *finisher) handleStored(e Stored) {
 	result := &linkpb.Result{Gang: e.Attempt.Gang, Attempt: uint32(e.Attempt.Number), Artifact: e.Artifact, Thumbnail: e.Thumbnail}
 	result.Exited = !f.settings.resident
 	result.Uploading = e.Uploading
+	result.IndependentFiles = e.IndependentFiles
 	if r.order.GetKeepFinalCheckpoint() {
 		result.FinalPart = &e.FinalPart
 	}

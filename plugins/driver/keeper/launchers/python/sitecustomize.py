@@ -1,0 +1,18 @@
+"""Installs gangd's support for launchers, and then runs the sitecustomize module that this one hides, if there is one.
+
+Every Python process of a gang runs this file, so it must be valid in any version of Python.
+"""
+
+import os
+import sys
+
+try:
+    if sys.hexversion >= 0x03080000:
+        __import__("gangd_launchers").install()
+finally:
+    sys.path.remove(os.path.dirname(__file__))
+
+# Python 2 clears the globals of a module that has no references left.
+this_module = sys.modules.pop("sitecustomize")
+# Python ignores the ImportError if there is no other module of this name.
+__import__("sitecustomize")
