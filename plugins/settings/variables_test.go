@@ -85,7 +85,7 @@ var rankVariables = []struct{ names, scope, doc string }{
 	{"NVIDIA_VISIBLE_DEVICES", "",
 		"The UUIDs of the member's GPUs, in the order of `LOCAL_RANK`."},
 	{"CUDA_VISIBLE_DEVICES CUDA_DEVICE_ORDER", "",
-		"The same GPUs, in the format that `visible_devices` selects, and `TRITON_HOME|UV_PROJECT_ENVIRONMENT|XDG_DATA_HOME|PCI_BUS_ID`. A template cannot change these or " +
+		"The same GPUs, in the format that `visible_devices` selects, and `PCI_BUS_ID`. A template cannot change these or " +
 			"`NVIDIA_VISIBLE_DEVICES`."},
 	{"GANGD_RDMA_PORTS", "",
 		"The rank's nearest InfiniBand, RoCE or EFA ports, such as `mlx5_3:1`. It is unset if there are none, or if the driver " +
@@ -126,7 +126,8 @@ var rankVariables = []struct{ names, scope, doc string }{
 
 // notForRanks matches the other upper-case strings of the driver: variables that it reads, removes or sets for other programs.
 var notForRanks = regexp.MustCompile(`^((NOMAD_|HYDRA_|APPTAINER|SINGULARITY|LD_|SIG).*|NCCL_.*_FILE|GANGD_(PARAM|GPU_)|(ADDR|PORT|PET)_|` +
-	`PATH|(PYTHON|CUDA_)(HOME|PATH)|CONDA_PREFIX|VIRTUAL_ENV|PCI_BUS_ID|PET_(RDZV_BACKEND|STANDALONE)|GANGD_LAUNCHER)$`)
+	`PATH|(PYTHON|CUDA_)(HOME|PATH)|CONDA_PREFIX|VIRTUAL_ENV|PCI_BUS_ID|PET_(RDZV_BACKEND|STANDALONE)|GANGD_LAUNCHER|` +
+	`TRITON_HOME|UV_PROJECT_ENVIRONMENT|XDG_DATA_HOME)$`)
 
 func TestRankVariables_MatchTheDriver(t *testing.T) {
 	inSource := append(slices.Clone(taskconfig.RunVariables), taskconfig.ParamPrefix)
