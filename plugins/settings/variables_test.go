@@ -114,6 +114,8 @@ var rankVariables = []struct{ names, scope, doc string }{
 		"Defaults that adapt these tools to the tenant's cache."},
 	{"HF_HOME TORCH_HOME PIP_CACHE_DIR UV_CACHE_DIR", "",
 		"Directories in the tenant's cache, if `XDG_CACHE_HOME` stays in a home directory that has other tools' files."},
+	{"PIP_BREAK_SYSTEM_PACKAGES", "",
+		"`1` for a gang with a `setup` whose home directory or container ends with it, unless the variable is set."},
 	{"GLOO_SOCKET_IFNAME", "",
 		"The network interface with the node's `advertise_addr`, unless the variable is set or the ranks run in the template's `image`."},
 	{"GANGD_PRIVATE_NETWORK NCCL_SOCKET_IFNAME", "",
