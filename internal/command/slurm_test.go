@@ -1,6 +1,8 @@
 package command
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -21,6 +23,7 @@ func TestSlurmScripts_AreRefusedUntilTheRemedyIsApplied(t *testing.T) {
 		"files.hcl": gangWithAttributes(inFiles), "files-array.hcl": gangWithAttributes(inFiles + array),
 		"job.json": inTemplate(""), "job-array.json": inTemplate(`"gangd_array": "1-3"`),
 	})
+	noError(t, os.Chmod(filepath.Join(dir, "p/job.sh"), 0o755))
 	for _, c := range []struct{ refused, remedy, accepted string }{
 		{"run -project p -- sh job.sh", "pass -array 1-3", "run -project p -array 1-3 -- sh job.sh"},
 		{"run -project p -nodes 2 -- sh size.sh", "pass -gpus-per-node 4", "run -project p -nodes 2 -gpus-per-node 4 -- sh size.sh"},
