@@ -93,12 +93,16 @@ func (cmd *RerunCommand) Run(ctx context.Context, t *terminal.Terminal, c *clien
 	if err != nil {
 		return cmdline.Fail(ctx, t, err)
 	}
-	if err := cmd.changeCommand(t, original, cmd.words); err != nil {
+	if err := cmd.changeCommand(original, cmd.words); err != nil {
 		fmt.Fprintln(t.Err, "Error:", err)
 		return exit.Usage
 	}
 	rerun := func(ctx context.Context, c *client.Client) (client.Gangs, error) {
-		return c.Rerun(ctx, original.ID, cmd.request)
+		accepted, err := c.Rerun(ctx, original.ID, cmd.request)
+		if err == nil && len(cmd.words) > 0 {
+			showCommand(t, original.ID, accepted.Gangs[0])
+		}
+		return accepted, err
 	}
 	if cmd.logs || cmd.output != "" {
 		return cmd.runAttached(ctx, t, c, rerun)
@@ -148,8 +152,8 @@ func (cmd *RerunCommand) findOriginal(ctx context.Context, t *terminal.Terminal,
 	return g, err
 }
 
-// changeCommand applies the words after "--" to the request, and shows the result.
-func (cmd *RerunCommand) changeCommand(t *terminal.Terminal, original client.Gang, words []string) error {
+// changeCommand applies the words after "--" to the request.
+func (cmd *RerunCommand) changeCommand(original client.Gang, words []string) error {
 	if len(words) == 0 {
 		return nil
 	}
@@ -168,8 +172,12 @@ func (cmd *RerunCommand) changeCommand(t *terminal.Terminal, original client.Gan
 		cmd.request.Command = words[0]
 		cmd.request.Args = words[1:]
 	}
-	fmt.Fprintf(t.Err, "==> rerun of %s: %s\n", original.ID, view.CommandText(cmp.Or(cmd.request.Command, old.Command), cmd.request.Args))
 	return nil
+}
+
+// showCommand prints the command of an accepted rerun, in which the agent has hidden any secrets.
+func showCommand(t *terminal.Terminal, originalID string, g client.Gang) {
+	fmt.Fprintf(t.Err, "==> rerun of %s: %s\n", originalID, view.CommandText(g.Command, g.Args))
 }
 
 // runAttached submits and follows the gang as "gangd run" does.

@@ -84,13 +84,13 @@ func changeSettings(command string, args, changes []string) ([]string, error) {
 		at := slices.IndexFunc(settings, named)
 		switch {
 		case change.name == "" || change.name[0] != '-' && change.values() > 1:
-			return nil, fmt.Errorf("%s is neither an option nor NAME=VALUE", display.ShellWords(change.words))
+			return nil, fmt.Errorf("%q is neither an option, nor its value, nor NAME=VALUE", change.words[len(change.words)-1])
 		case at < 0:
 			added = append(added, change)
 		case changed[change.name] || slices.ContainsFunc(settings[at+1:], named):
 			return nil, fmt.Errorf("%s occurs more than once, so it is unclear which to replace", change.name)
 		case settings[at].values() != change.values():
-			return nil, fmt.Errorf("it is unclear how much of %q to replace with %q", display.ShellWords(settings[at].words), display.ShellWords(change.words))
+			return nil, fmt.Errorf("it is unclear how much of %q to replace", display.ShellWords(settings[at].words))
 		default:
 			settings[at] = change
 			changed[change.name] = true

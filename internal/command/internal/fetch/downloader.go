@@ -64,8 +64,8 @@ func (d *Downloader) ByID(ctx context.Context, c *client.Client, prefix, path st
 		return fmt.Errorf("%s is %s and has no output yet%s", id, g.State, hint)
 	}
 	writeErr := d.writePartial(ctx, c, g, d.target(id, path))
-	if err := d.report(id, path, writeErr); err != nil || d.AcceptPartial || d.Attempt != 0 {
-		return err
+	if writeErr != nil || d.AcceptPartial || d.Attempt != 0 {
+		return d.report(id, path, writeErr)
 	}
 	return fmt.Errorf("the output is partial, so the exit code is 1. The files are in %s, and need no second download; -partial changes only the exit code", path)
 }
