@@ -26,8 +26,12 @@ func ProvenanceFields(g client.Gang) [][2]string {
 	if o.Setup != "" {
 		setup = display.ShellWords([]string{o.Setup})
 	}
+	directory := o.WorkDir
+	if directory == "." { // the default of a Nomad job
+		directory = ""
+	}
 	return [][2]string{
-		{title, CommandText(o.Command, o.Args)}, {"Setup", setup}, {"Directory", o.WorkDir}, {"Image", o.Image}, {"Model", modelText(g.Spec)},
+		{title, CommandText(o.Command, o.Args)}, {"Setup", setup}, {"Directory", directory}, {"Image", o.Image}, {"Model", modelText(g.Spec)},
 		{"Commit", sourceText(g.Spec.Source)}, {"Submitter", SubmitterText(g)}, {"Labels", display.Labels(g.Spec.Labels)},
 	}
 }
