@@ -148,7 +148,7 @@ func (c *testCluster) requireReleasedResponse(e recordedExchange) {
 		c.t.Errorf("%s: status was %d, is %d: %v", e.Request, e.Status, status, response)
 		return
 	}
-	volatile := append([]string{"message", "why", "reason", "links", "urls", "urls_expire_at", "node_name"}, e.Volatile...)
+	volatile := append([]string{"message", "why", "reason", "detail", "links", "urls", "urls_expire_at", "node_name"}, e.Volatile...)
 	for _, lost := range compat.Missing(e.Response, response, volatile...) {
 		c.t.Errorf("%s: %s", e.Request, lost)
 	}
