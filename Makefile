@@ -100,11 +100,11 @@ uninstall: ## Remove what make install put under PREFIX
 	@PREFIX='$(PREFIX)' DESTDIR='$(DESTDIR)' .tools/install --remove
 
 .PHONY: dist
-dist: build wheel ## Write a tarball, a .deb, gangrun's wheel and their checksums to .dist
+dist: build wheel ## Write a tarball, a .deb, the wheels of gangd and gangrun, and their checksums to .dist
 	@VERSION='$(VERSION)' DIST='$(DIST)' .tools/dist packages
 
 .PHONY: dist-cli
-dist-cli: ## Cross-compile gangd alone, without cgo, into .dist: make dist-cli PLATFORMS=darwin/arm64
+dist-cli: ## Cross-compile gangd alone and its wheel, without cgo, into .dist: make dist-cli PLATFORMS=darwin/arm64
 	@VERSION='$(VERSION)' DIST='$(DIST)' .tools/dist cli $(PLATFORMS)
 
 .PHONY: release-binaries

@@ -5,7 +5,7 @@
 #   NAME.e2e     its top-level tests in ./e2e
 #   NAME.tagged  the name prefix of its tests in other packages, which have the build tag "full"
 
-PARTS := gangs failures saves unattended weights images jobspecs training video-models engines sglang moderation production autoscaling guides browser upgrade vuln
+PARTS := gangs failures saves unattended weights images jobspecs training video-models engines sglang moderation production autoscaling python guides browser upgrade vuln
 
 gangs.about := long cases of placement, warm lanes and videos
 gangs.e2e   := TestGangs TestLanes
@@ -67,6 +67,10 @@ autoscaling.about := the Nomad Autoscaler with a simulated cloud
 autoscaling.needs := autoscaler
 autoscaling.e2e   := TestAutoscaling
 
+python.about := the Python package, installed from its wheel and from git
+python.needs := hatchling
+python.e2e   := TestPythonPackage
+
 guides.about := the commands of the README and the manual
 guides.needs := torch gangrun manual
 guides.e2e   := TestManual
@@ -116,7 +120,7 @@ ifneq ($(filter vuln,$(selected_parts)),)
 	@$(MAKE) --no-print-directory vuln
 endif
 
-.PHONY: need-autoscaler need-bindfs need-chromium need-gangrun need-launchers need-manual need-mpi need-production need-release need-sglang need-shards need-tensorboard need-tofu need-torch
+.PHONY: need-autoscaler need-bindfs need-chromium need-gangrun need-hatchling need-launchers need-manual need-mpi need-production need-release need-sglang need-shards need-tensorboard need-tofu need-torch
 need-autoscaler: autoscaler
 need-bindfs:
 	@.tools/packages bindfs
@@ -126,6 +130,9 @@ need-gangrun:
 	@.tools/python/provide gangrun >/dev/null
 need-launchers:
 	@.tools/python/provide launchers >/dev/null
+need-hatchling:
+	@.tools/python/provide wheel >/dev/null
+	@CGO_ENABLED=0 .tools/compile go list -buildvcs=false -trimpath -deps -export ./gangd >/dev/null # what the wheel's build compiles
 need-manual:
 	@.tools/packages manual
 need-mpi:

@@ -60,6 +60,7 @@ type manualReader struct {
 func newManualReader(t *testing.T) manualReader {
 	i := newInstallation(t, 0)
 	must(t, os.CopyFS(i.dir+"/fixtures", os.DirFS(fixtureDir)))
+	must(t, os.CopyFS(i.dir+"/packages/gangd", os.DirFS(pythonSources+"/gangd")))
 	h := &host{name: "localhost", number: 1, dir: i.dir, env: []string{
 		fmt.Sprintf("PATH=%[1]s/usr/bin:%[1]s/tools:%[1]s/python/bin:%[2]s:/usr/sbin", manualRoot, os.Getenv("PATH")),
 		"TMPDIR=" + manualRoot + "/tmp", "LANG=C.UTF-8", "OMP_NUM_THREADS=1",

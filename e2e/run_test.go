@@ -115,6 +115,7 @@ func testRunCommands(t *testing.T, c *testCluster) {
 		{"the same command works twice", engineer.testSameCommandTwice},
 		{"a Slurm sweep feeds the next stage", engineer.testSlurmSweep},
 		{"another node's save gets a hint", engineer.testHintsAtAnotherNodesSave},
+		{"from Python", engineer.testPythonSweep},
 		{"a crash keeps the last save", engineer.testKeepsLastSave},
 		{"a lost member is retried", engineer.testRetriesLostMember},
 		{"Ctrl-C cancels", engineer.testCtrlCCancels},

@@ -178,7 +178,7 @@ var layers = []layer{
 		"jobspecs/check",
 		"jobspecs/diffusers",
 		"jobspecs/finetune",
-		"jobspecs/gangrun",
+		"gangd/python", "jobspecs/gangrun",
 		"jobspecs/moderation",
 		"jobspecs/pythontest",
 		"node/gpu/nvmltest",

@@ -8,7 +8,7 @@
 //	gangs/inspect   status, explain, wait
 //	gangs/control   cancel, pause, delete, hold, release, reorder, update
 //	gangs/logs      logs
-//	gangs/download  download
+//	gangs/download  download, cat
 //	gangs/remote    exec, forward
 //	cluster         nodes, pools, maintenance, quarantine
 //	clustercheck    check

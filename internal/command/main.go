@@ -86,6 +86,7 @@ func allCommands() []cmdline.Command {
 		cmdline.WithClient(new(inspect.WaitCommand)),
 		cmdline.WithClient(new(logs.Command)),
 		cmdline.WithClient(new(download.Command)),
+		cmdline.WithClient(new(download.CatCommand)),
 		cmdline.WithClient(new(remote.ExecCommand)),
 		cmdline.WithClient(new(remote.ForwardCommand)),
 

@@ -19,7 +19,7 @@ import (
 func (cmd *Command) preflight(ctx context.Context, argv []string) int {
 	if !cmd.printFile {
 		if err := slurm.Check(cmd.options.SlurmJob(argv)); err != nil {
-			return cmdline.Fail(ctx, cmd.status, err)
+			return cmdline.Fail(ctx, cmd.status, cmdline.WithCode(client.CodeRefused, err))
 		}
 	}
 	connect := sync.OnceValues(func() (*client.Client, error) { return cmd.connector.Connect(ctx, cmd.status) })
@@ -51,7 +51,7 @@ func (cmd *Command) findDependency(ctx context.Context, c *client.Client, name s
 	case found.Array != nil:
 		id = found.Array.ID
 	case errors.Is(err, lookup.ErrNoMatch):
-		return "", fmt.Errorf("no gang or array has the name or ID %q. To list yours: gangd status -mine", name)
+		return "", cmdline.WithCode(client.CodeNotFound, fmt.Errorf("no gang or array has the name or ID %q. To list yours: gangd status -mine", name))
 	case err != nil:
 		return "", fmt.Errorf("%w\nGive the ID of one of them", err)
 	}

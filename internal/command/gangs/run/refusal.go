@@ -2,11 +2,11 @@ package run
 
 import (
 	"errors"
-	"fmt"
 	"strconv"
 	"strings"
 
-	"github.com/gangd/gangd/internal/command/internal/display"
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/command/internal/cmdline"
 	"github.com/gangd/gangd/internal/command/internal/exit"
 	"github.com/gangd/gangd/internal/command/internal/program"
 	"github.com/gangd/gangd/internal/command/internal/runfile"
@@ -36,10 +36,9 @@ func (cmd *Command) refuse(err error) int {
 		} else if origin != "" {
 			text = origin + ": " + text
 		}
-		fmt.Fprintln(cmd.status.Err, "Error:", display.HangingIndent(display.CleanLines(text)))
-		if hint != "" {
-			fmt.Fprintln(cmd.status.Err, hint)
-		}
+		report := cmdline.Report(cmdline.WithCode(client.CodeInvalidParameter, err))
+		report.Message = text
+		cmdline.PrintError(cmd.status, report, hint)
 	}
 	switch {
 	case !refused:

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"os/signal"
 	"strings"
 	"syscall"
@@ -32,6 +33,7 @@ type Command struct {
 	options   *runfile.Options
 	connector connect.Connector
 	detach    bool
+	asJSON    bool
 	printFile bool
 	output    string
 
@@ -62,8 +64,11 @@ func (*Command) Describe() cmdline.Description {
 
 // Flags declares the command's options.
 func (cmd *Command) Flags(t *terminal.Terminal, flags *flag.FlagSet) {
-	cmd.options = runfile.NewOptions(flags, t.Getenv)
+	// With the prefix, a caller can supply a value such as HTTPS_PROXY without affecting this command.
+	getenv := func(name string) string { return cmp.Or(t.Getenv("GANGD_ENV_"+name), t.Getenv(name)) }
+	cmd.options = runfile.NewOptions(flags, getenv)
 	flags.BoolVar(&cmd.detach, "detach", false, "Print the gang's ID and exit as soon as it is accepted.")
+	flags.BoolVar(&cmd.asJSON, "json", false, "With -detach, print the accepted gangs as JSON.")
 	flags.BoolVar(&cmd.printFile, "print", false, "Print the equivalent gang file instead of running it.")
 	flags.StringVar(&cmd.output, "o", "", "After a success, download the output to `DIRECTORY`. An earlier download is moved\naside. The final checkpoint goes to DIRECTORY/"+gang.CheckpointFolder+".")
 	cmd.connector.Declare(flags)
@@ -91,6 +96,8 @@ func (cmd *Command) Check(argv []string) error {
 	switch {
 	case cmd.detach && cmd.output != "":
 		return errors.New("-o cannot be used with -detach; use gangd download afterwards")
+	case cmd.asJSON && !cmd.detach:
+		return errors.New("-json requires -detach")
 	case cmd.detach && cmd.options.Terminal:
 		return errors.New("-t cannot be used with -detach")
 	}
@@ -135,7 +142,7 @@ func (cmd *Command) submitAndFollow(ctx context.Context, c *client.Client, argv 
 	awaitSource := cmd.findSource(ctx)
 	archive, err := cmd.packProject(ctx, uploads, argv)
 	if err != nil {
-		return cmdline.Fail(ctx, cmd.status, err)
+		return cmdline.Fail(ctx, cmd.status, cmdline.WithCode(client.CodeRefused, err))
 	}
 	if len(archive.Parts) == 0 {
 		cmd.options.Project = ""
@@ -147,7 +154,11 @@ func (cmd *Command) submitAndFollow(ctx context.Context, c *client.Client, argv 
 	if err != nil {
 		return cmd.refuse(err)
 	}
-	if err := uploads.SendProjects(ctx, cmd.status.Err, archive); err != nil {
+	progress := cmd.status.Err
+	if cmd.asJSON {
+		progress = io.Discard
+	}
+	if err := uploads.SendProjects(ctx, progress, archive); err != nil {
 		return cmdline.Fail(ctx, cmd.status, err)
 	}
 	request.Source = awaitSource(archive)
@@ -170,7 +181,7 @@ func (cmd *Command) submitAndFollow(ctx context.Context, c *client.Client, argv 
 		case ctx.Err() != nil:
 			return exit.Interrupted
 		case cmd.detach:
-			return view.PrintIDs(cmd.program, accepted, false)
+			return view.PrintIDs(cmd.program, accepted, cmd.asJSON)
 		case cmd.options.Terminal:
 			return cmd.attach(ctx, c, accepted.Gangs[0], argv)
 		}

@@ -164,7 +164,9 @@ func isSwitch(f *flag.Flag) bool {
 
 // usage prints the usage line after an error. The whole help would push the error off the screen.
 func (a *Adapter) usage() int {
-	fmt.Fprintf(a.terminal.Err, "\n%s\nRun \"gangd %s -h\" for help.\n", a.UsageLine(), a.Description.Name)
+	if !a.terminal.JSONErrors {
+		fmt.Fprintf(a.terminal.Err, "\n%s\nRun \"gangd %s -h\" for help.\n", a.UsageLine(), a.Description.Name)
+	}
 	return exit.Usage
 }
 

@@ -22,7 +22,7 @@ const showUsage = -1
 // UsageError prints an error about the command line. The command must return the result from Run, so that the usage
 // line follows.
 func UsageError(t *terminal.Terminal, format string, args ...any) int {
-	fmt.Fprintln(t.Err, "Error:", display.Clean(fmt.Sprintf(format, args...)))
+	PrintError(t, ErrorReport{Code: client.CodeInvalidParameter, Message: display.Clean(fmt.Sprintf(format, args...))})
 	return showUsage
 }
 
@@ -31,13 +31,7 @@ func Fail(ctx context.Context, t *terminal.Terminal, err error) int {
 	if ctx.Err() != nil {
 		return exit.Interrupted
 	}
-	fmt.Fprintf(t.Err, "Error: %s\n", display.HangingIndent(display.CleanLines(err.Error())))
-	if hint := connect.Hint(err); hint != "" {
-		fmt.Fprintln(t.Err, hint)
-	}
-	if hint := connect.StaleDevTokenHint(ctx, t, err); hint != "" {
-		fmt.Fprintln(t.Err, hint)
-	}
+	PrintError(t, Report(err), connect.Hint(err), connect.StaleDevTokenHint(ctx, t, err))
 	var unreadable *config.ParseError
 	if errors.As(err, &unreadable) || errors.Is(err, errUnreadable) || client.ErrorCode(err) == client.CodeUnreadable || errors.Is(err, replay.ErrUnreadable) {
 		return exit.Usage

@@ -17,7 +17,15 @@ import (
 )
 
 // ErrNoMatch is wrapped by the error for an argument that matches no gang.
-var ErrNoMatch = errors.New("no gang matches the ID prefix")
+var ErrNoMatch error = notFoundError("no gang matches the ID prefix")
+
+// notFoundError reports an argument that selects no gang.
+type notFoundError string
+
+func (e notFoundError) Error() string { return string(e) }
+
+// Code returns the error's code for programs.
+func (notFoundError) Code() string { return client.CodeNotFound }
 
 const (
 	// MaxCandidates is the most gangs or nodes that an error about an ambiguous argument lists.
@@ -48,6 +56,9 @@ type AmbiguousError struct {
 	Total        int
 	Candidates   []string
 }
+
+// Code returns the error's code for programs.
+func (*AmbiguousError) Code() string { return "ambiguous" }
 
 func (e *AmbiguousError) Error() string {
 	kind := "prefix"

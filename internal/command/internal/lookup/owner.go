@@ -2,7 +2,6 @@ package lookup
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -60,7 +59,7 @@ func ForeignError(c *client.Client, arg string, list client.Gangs) error {
 		lines = append(lines, "  and possibly more")
 	}
 	lines = append(lines, fmt.Sprintf(`  To use one of these, give its full ID, such as %s. See "gangd help ids".`, view.GroupID(shown[0])))
-	return errors.New(strings.Join(lines, "\n"))
+	return notFoundError(strings.Join(lines, "\n"))
 }
 
 // isOnlyUnclaimed reports whether all, which lists every gang with the given name, holds a single gang or array that

@@ -17,6 +17,8 @@ type Terminal struct {
 	Out, Err io.Writer
 	// Live is set if Out is a terminal, whose lines can be redrawn. Bold is set if titles may be bold.
 	Live, Bold bool
+	// JSONErrors is set if a program has requested errors as JSON.
+	JSONErrors bool
 	// Width returns the terminal's width in columns, or 0 if there is no limit.
 	Width  func() int
 	Now    func() time.Time
@@ -54,6 +56,7 @@ func Standard() *Terminal {
 			return width
 		},
 		Getenv:         os.Getenv,
+		JSONErrors:     os.Getenv("GANGD_ERROR_FORMAT") == "json",
 		RetryTimeout:   client.DefaultRetryTimeout,
 		RedrawInterval: redrawInterval,
 	}

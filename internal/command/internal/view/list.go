@@ -80,14 +80,16 @@ func arrayLine(g client.Gang) (state, why string) {
 
 // PrintIDs prints the IDs of accepted gangs and arrays, and returns the exit code.
 func PrintIDs(t *terminal.Terminal, accepted client.Gangs, asJSON bool) int {
-	if asJSON {
-		return t.PrintJSON(accepted)
-	}
 	for _, g := range FirstOfGroups(accepted.Gangs) {
 		if g.Code == client.WaitConstraint { // no node matches, so waiting is unlikely to help
 			fmt.Fprintf(t.Err, "Warning: %s cannot start yet: %s\n", GroupID(g), display.Clean(g.Reason))
 		}
-		fmt.Fprintln(t.Out, GroupID(g))
+		if !asJSON {
+			fmt.Fprintln(t.Out, GroupID(g))
+		}
+	}
+	if asJSON {
+		return t.PrintJSON(accepted)
 	}
 	return exit.OK
 }
