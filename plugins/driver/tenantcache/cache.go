@@ -25,6 +25,7 @@ const (
 
 const (
 	currentFile, usageFile = "current", "usage"
+	forgivenFile           = "forgiven"
 	leasesDir, viewDir     = "leases", "view"
 	// discardFile is the file in CacheDir with which a tenant or an operator asks for a new cache.
 	discardFile = ".discard"
@@ -108,7 +109,8 @@ func (c cache) markUsed() {
 
 func (c cache) lastUse() time.Time { return modTime(c.join(currentFile)) }
 
-func (c cache) lastMeasurement() time.Time { return modTime(c.join(usageFile)) }
+// isMeasured reports whether the cache was measured after its last known use.
+func (c cache) isMeasured() bool { return modTime(c.join(usageFile)).After(c.lastUse()) }
 
 // modTime returns the zero time for a missing file.
 func modTime(path string) time.Time {

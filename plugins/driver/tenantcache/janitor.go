@@ -51,7 +51,7 @@ func (j *Janitor) Sweep(ctx context.Context, s Store, disk func() Disk) error {
 		current = append(current, c)
 		next[c] = j.nextMeasurement[c]
 		began := time.Now()
-		if began.After(next[c]) && !c.lastMeasurement().After(c.lastUse()) {
+		if began.After(next[c]) && !c.isMeasured() {
 			errs = append(errs, c.measure(ctx))
 			next[c] = time.Now().Add(measurePause * time.Since(began))
 		}
@@ -134,6 +134,9 @@ func (s Store) tidy(c cache, mustGo func() bool) (isCurrent bool, err error) {
 		held, ended = c.leases()
 		if len(held)+len(ended) > 0 {
 			c.markUsed()
+		}
+		if len(held) > 0 && len(ended) > 0 {
+			c.forgiveGrowth()
 		}
 		isCurrent = c.isCurrent() && !mustGo()
 		if isCurrent {

@@ -1,7 +1,6 @@
 package tenantcache
 
 import (
-	"context"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
@@ -72,6 +71,9 @@ func (s Store) findOrCreate(tenant string, user *process.Credential) (cache, err
 			continue
 		}
 		if c.isCurrent() && c.isUsableBy(uid) {
+			if !c.isMeasured() {
+				c.forgiveGrowth()
+			}
 			return c, nil
 		}
 		if err := c.retire(); err != nil {
@@ -146,27 +148,4 @@ func (c cache) removeLease(id string) error {
 		return err
 	}
 	return removeTree(c.join(leasesDir), id)
-}
-
-// Growth measures the caches that are in use, and returns how much each lane has added to them. If several lanes
-// share a cache, an addition counts for the one that had started last, because gangs download when they start.
-func (s Store) Growth(ctx context.Context) map[string]allocdir.Space {
-	growth := make(map[string]allocdir.Space)
-	for _, c := range s.list() {
-		var held []leaseRecord
-		_ = s.locked(func() error { // without the store, there is nothing to measure
-			held, _ = c.leases()
-			return nil
-		})
-		if len(held) == 0 {
-			continue
-		}
-		end := allocdir.Measure(ctx, string(c), nil)
-		for _, lease := range slices.Backward(held) {
-			start := lease.SizeAtStart
-			growth[lease.Lane] = allocdir.Space{Bytes: max(0, end.Bytes-start.Bytes), Inodes: max(0, end.Inodes-start.Inodes)}
-			end = start
-		}
-	}
-	return growth
 }

@@ -6,6 +6,7 @@
 //	  TENANT.UID.RANDOM/        one cache
 //	    current                 exists while new gangs may use the cache; its time is that of the last use
 //	    usage                   the size at the last measurement
+//	    forgiven                the size up to which Growth charges no lane
 //	    leases/ID/lease         locked by the keeper of a gang that uses the cache
 //	    leases/ID/private/      that gang's own files
 //	    view/                   what the gangs see

@@ -281,3 +281,26 @@ func TestGrowth_ChargesALaneForWhatItAdded(t *testing.T) {
 		t.Errorf("got %v, want 1 MiB and 2 MiB", growth)
 	}
 }
+
+func TestGrowth_ChargesNoLaneForAGangThatHasEnded(t *testing.T) {
+	for _, swept := range []bool{false, true} {
+		n := newNode(t)
+		long, err := n.store.Acquire("acme", nil, "long")
+		must(t, err)
+		defer long.Release()
+		n.download("acme", 4*mib).Release()
+		if swept {
+			n.sweep()
+		}
+		if growth := n.store.Growth(t.Context())["long"]; growth.Bytes != 0 {
+			t.Errorf("swept %t: the lane is charged %d bytes that another gang has added", swept, growth.Bytes)
+		}
+
+		n.sweep()
+		n.store.Growth(t.Context())
+		must(t, os.WriteFile(cached(long, "own"), make([]byte, 2*mib), 0o600))
+		if growth := n.store.Growth(t.Context())["long"]; growth.Bytes/mib != 2 {
+			t.Errorf("swept %t: the lane is charged %d bytes, want its own 2 MiB", swept, growth.Bytes)
+		}
+	}
+}
