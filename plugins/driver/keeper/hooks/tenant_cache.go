@@ -73,7 +73,7 @@ func (h TenantCache) provide(d *launch.LaneDraft, run *linkpb.Run) {
 		d.Program.Env = make(map[string]string)
 	}
 	maps.Copy(d.Program.Env, vars)
-	d.CacheDir = taskdir.OutputDir{Base: lease.View(), Name: tenantcache.CacheDir, Kind: taskdir.KindScratch, Paths: []string{paths.cache}}
+	d.CacheDir = taskdir.OutputDir{Base: lease.View(), Name: tenantcache.CacheDir, Kind: taskdir.KindInput, Paths: []string{paths.cache}}
 }
 
 // configuredEnv returns HOME, and the variables that the node, the template, the image and the gang set.

@@ -35,8 +35,8 @@ const (
 	// KindScratch is not output. But if a symbolic link in the output points to one of its files or directories, that
 	// is delivered.
 	KindScratch DirKind = "scratch"
-	// KindInput holds the run's inputs. If a symbolic link in the output points to one of its files, that file is
-	// delivered. Its directories are not.
+	// KindInput holds the run's inputs, or its tenant's cache. If a symbolic link in the output points to one of its
+	// files, that file is delivered. Its directories are not.
 	KindInput DirKind = "given"
 )
 
