@@ -56,7 +56,7 @@ job "artifact" {
 func (e engineer) testFilesReplaceArtifacts() {
 	dir := e.t.TempDir()
 	must(e.t, os.CopyFS(dir, fstest.MapFS{
-		"start.sh":      {Data: []byte("#!/bin/sh -e\ncat local/conf/uploaded /local/conf/rendered \"$GANGD_FILES_DIR/output\" >seen")},
+		"start.sh":      {Data: []byte("#!/bin/sh -e\ncat $GANGD_FILES_DIR/conf/uploaded >local/conf/uploaded\ncat local/conf/uploaded /local/conf/rendered \"$GANGD_FILES_DIR/output\" >seen")},
 		"conf/uploaded": {Data: []byte("uploaded\n")},
 		"output":        {Data: []byte("a name that gangd uses\n")},
 	}))

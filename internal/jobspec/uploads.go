@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// filesVariable names the directory with the uploads. The keeper also links those of gangd_files into local/.
+	// filesVariable names the directory with the uploads. The keeper also copies those of gangd_files into local/.
 	filesVariable = "${GANGD_FILES_DIR}"
 	// filesDirectory is that directory's path in the task directory.
 	filesDirectory = "local/gang-files"

@@ -48,7 +48,7 @@ func (h Overrides) PrepareLane(ctx context.Context, a machine.Prepare, d *launch
 	if err := createJobspecFiles(d, o.Jobspec); err != nil {
 		return err
 	}
-	if err := linkJobspecFiles(d); err != nil {
+	if err := copyJobspecUploads(d); err != nil {
 		return err
 	}
 	d.Program, err = overrideProgram(d.Lane, o)
