@@ -73,7 +73,8 @@ func whyCannotJoin(command launcher.Command, env map[string]string, perGPU bool)
 		return ""
 	}
 	if perGPU {
-		return fmt.Sprintf("-processes gpu replaces %s, and both together would train a separate copy on each GPU; omit one of them", command.Name)
+		return fmt.Sprintf("-processes gpu replaces %s, and both together would train a separate copy on each GPU; omit one of them. "+
+			"To run it on this node alone, set PET_NNODES=1", command.Name)
 	}
 	if env["PET_RDZV_ENDPOINT"] == "" { // the user has configured the rendezvous
 		return ""

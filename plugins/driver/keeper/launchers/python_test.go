@@ -64,6 +64,8 @@ func TestPython_Torchrun(t *testing.T) {
 		{run, "--rdzv_backend=c10d --rdzv_endpoint=localhost:0", "nnodes=2 rdzv_endpoint=a:7"},
 		{run, "--standalone", "omit --standalone."},
 		{run, "--nnodes=1", "omit --nnodes=1."},
+		{run, "--nnodes=4", "omit --nnodes"},
+		{run, "--nnodes=2 --node_rank=0", "nnodes=2 node_rank=1"},
 		{run + " PET_NNODES=1", "", alone},
 		{run + " GANGD_LAUNCHER=1", "", alone},
 		{job, "", "nnodes=1:2 nproc_per_node=3 node_rank=1 rdzv_endpoint=a:7"},

@@ -14,5 +14,9 @@ finally:
 
 # Python 2 clears the globals of a module that has no references left.
 this_module = sys.modules.pop("sitecustomize")
-# Python ignores the ImportError if there is no other module of this name.
-__import__("sitecustomize")
+try:
+    # Python ignores the ImportError if there is no other module of this name.
+    __import__("sitecustomize")
+finally:
+    # Before Python 3.10, the importer of archives fails unless it finds an entry to delete.
+    sys.modules.setdefault("sitecustomize", this_module)

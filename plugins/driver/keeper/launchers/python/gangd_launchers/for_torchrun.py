@@ -19,6 +19,7 @@ def adapt(options: Options) -> None:
     args = options.values
     gang = find_gang()
     given = options.given(*DEFAULTS, "standalone", "rdzv_backend")
+    fewest = args.nnodes.partition(":")[0]
     nodes = args.nnodes.rpartition(":")[2]
 
     if gang is None:
@@ -29,9 +30,13 @@ def adapt(options: Options) -> None:
     elif args.standalone or nodes == "1":
         option = "--standalone" if args.standalone else "--nnodes=1"
         sys.exit(f"gangd: torchrun {option} cannot join several nodes; omit {option}. {ALONE_HINT}")
+    elif fewest.isdigit() and int(fewest) > gang.members:
+        sys.exit(f"gangd: torchrun --nnodes={args.nnodes} would wait for more than the gang's {gang.members} nodes; omit --nnodes")
     elif nodes != str(gang.members):
         restore_defaults(options, given | {"node_rank", "master_addr", "master_port"})
     else:
+        if not gang.optional and not given & {"master_addr", "rdzv_endpoint"}:
+            args.node_rank = gang.member  # a script for one machine may give each member the rank 0
         if args.rdzv_endpoint.partition(":")[0] == "localhost":
             args.rdzv_endpoint = os.environ.get("PET_RDZV_ENDPOINT", args.rdzv_endpoint)
         if "PET_NPROC_PER_NODE" not in os.environ and gang.optional and not options.given("nproc_per_node"):
