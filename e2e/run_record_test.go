@@ -33,7 +33,7 @@ func (e engineer) testRemembersARun() {
 	requireSubstrings(t, e.run("gangd", "status", "-name", "remember"), "--lr 1", "--lr 2")
 
 	failing := e.command()
-	failing.Args = []string{"gangd", "rerun", "-logs", id, "--", "sh", "remember.sh", "--lr", "fail"}
+	failing.Args = []string{"gangd", "rerun", "-o", e.t.TempDir(), id, "--", "sh", "remember.sh", "--lr", "fail"}
 	if out, _ := failing.CombinedOutput(); failing.ProcessState.ExitCode() != 7 {
 		t.Errorf("the rerun has %v, want the program's exit code 7:\n%s", failing.ProcessState, out)
 	}

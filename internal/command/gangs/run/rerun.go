@@ -47,9 +47,9 @@ func (cmd *RerunCommand) Describe() cmdline.Description {
 			"arguments stay. Anything else after -- replaces the whole command.\n\n" +
 			"    gangd rerun -o results train -- --lr 1e-3\n" +
 			"    gangd rerun train -- python evaluate.py\n\n" +
-			"With -o or -logs, the command behaves like gangd run: it streams the program's output,\n" +
+			"With -o, the command behaves like gangd run: it streams the program's output,\n" +
 			"exits with the program's exit code, and cancels the gang on Ctrl-C or SIGTERM.\n" +
-			"Otherwise it shows only the gang's progress, and its exit codes are those of submit.",
+			"Otherwise it follows the gang as submit does, with the same exit codes.",
 	}
 }
 
@@ -60,8 +60,8 @@ func (cmd *RerunCommand) Flags(_ *terminal.Terminal, flags *flag.FlagSet) {
 	flags.Var(&cmd.secretNames, "secret-env", "Copy your variable `NAME` as the value of one of the gang's secrets. May be repeated.")
 	flags.Var(&cmd.secretNames, "secret", "The same as -secret-env `NAME`.")
 	flags.BoolVar(&cmd.detach, "detach", false, "Print the new gang's ID and exit as soon as it is accepted.")
-	flags.BoolVar(&cmd.logs, "logs", false, "Stream the program's output. With -json, all of it goes to standard error.")
-	flags.StringVar(&cmd.output, "o", "", "After a success, download the output to `DIRECTORY`, as gangd run does. Implies -logs.")
+	flags.BoolVar(&cmd.logs, "logs", false, "Stream the program's output, also without -o.")
+	flags.StringVar(&cmd.output, "o", "", "After a success, download the output to `DIRECTORY`, as gangd run does.")
 	flags.BoolVar(&cmd.asJSON, "json", false, "Print the final status as JSON. With -detach, print the initial status.")
 }
 
@@ -104,7 +104,7 @@ func (cmd *RerunCommand) Run(ctx context.Context, t *terminal.Terminal, c *clien
 		}
 		return accepted, err
 	}
-	if cmd.logs || cmd.output != "" {
+	if cmd.output != "" {
 		return cmd.runAttached(ctx, t, c, rerun)
 	}
 	accepted, err := imageimport.Submit(t, c, func(c *client.Client) (client.Gangs, error) { return rerun(ctx, c) })
@@ -204,9 +204,12 @@ func (cmd *RerunCommand) runAttached(ctx context.Context, t *terminal.Terminal, 
 	})
 }
 
-// followProgress follows the gang without its output, as "gangd submit" does.
+// followProgress follows the gang as "gangd submit" does.
 func (cmd *RerunCommand) followProgress(ctx context.Context, t *terminal.Terminal, c *client.Client, accepted []client.Gang) int {
 	f := follow.New(t, c, accepted, cmd.asJSON)
+	if cmd.logs {
+		f.SelectLogs(accepted)
+	}
 	ended, err := f.Run(ctx)
 	if err != nil {
 		f.PrintStillRunning()
@@ -216,7 +219,7 @@ func (cmd *RerunCommand) followProgress(ctx context.Context, t *terminal.Termina
 		t.PrintJSON(client.Gangs{Gangs: ended, Total: len(ended)})
 	}
 	if ended[0].State == client.Succeeded {
-		return exit.OK
+		return f.ExitCode(ctx, exit.OK)
 	}
 	if !cmd.asJSON {
 		logstream.ShowTraceback(ctx, t, c, ended[0], f.FormatFailure)
