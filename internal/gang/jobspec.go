@@ -10,6 +10,10 @@ import (
 	"time"
 )
 
+// DefaultTemplate is the shipped template that allows every override. It runs the commands of `gangd run`, and Nomad
+// jobs, unless they name another template.
+const DefaultTemplate = "jobspec"
+
 // FieldJobspec is the attribute that carries a Jobspec. The template must allow the override "env", and also "files"
 // if the Jobspec has files.
 const FieldJobspec = "jobspec"

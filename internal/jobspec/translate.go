@@ -11,9 +11,6 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// DefaultTemplate is the template that runs a job unless its meta names another.
-const DefaultTemplate = "jobspec"
-
 // Options holds the values that the command line adds to a job.
 type Options struct {
 	// Meta holds the values for a parameterized job, as `nomad job dispatch -meta` does.
@@ -149,7 +146,7 @@ func (t *translation) translateIdentity(job, group, task block, o Options) {
 	t.jobspec.Env = map[string]string{
 		"NOMAD_JOB_ID": id, "NOMAD_JOB_NAME": name, "NOMAD_GROUP_NAME": group.takeString("Name"), "NOMAD_TASK_NAME": task.takeString("Name"),
 	}
-	t.set("template", DefaultTemplate, "job")
+	t.set("template", gang.DefaultTemplate, "job")
 	t.set("processes", "node", task.pathOf(""))
 	t.translateMeta(mergeMeta(job, group, task, o))
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/cmdline"
 	"github.com/gangd/gangd/internal/command/internal/exit"
 	"github.com/gangd/gangd/internal/command/internal/program"
-	"github.com/gangd/gangd/internal/command/internal/runfile"
 	"github.com/gangd/gangd/internal/config"
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -59,7 +58,7 @@ func (cmd *Command) hint(attribute string) string {
 	case attribute == gang.OverrideProcesses && !cmd.options.HasDefaultTemplate():
 		return "To use the template's own setting, pass -processes= without a value."
 	case attribute == "template" && cmd.options.HasDefaultTemplate():
-		return "An operator must register the template " + strconv.Quote(runfile.DefaultTemplate) +
+		return "An operator must register the template " + strconv.Quote(gang.DefaultTemplate) +
 			", and allow it for your tenant. See docs/operate/install.md#register-the-templates"
 	}
 	return ""

@@ -15,6 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/logstream"
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 	"github.com/gangd/gangd/internal/command/internal/view"
+	"github.com/gangd/gangd/internal/gang"
 )
 
 // Follower prints the progress of gangs: a line for each change and, on a terminal, a live line at the bottom that is
@@ -219,7 +220,11 @@ func (f *Follower) watch(ctx context.Context, g client.Gang, updates chan<- upda
 }
 
 func requestText(g client.Gang) string {
-	text := fmt.Sprintf("%s%s, template %s, tier %s", display.Count(g.GPUs, "GPU"), view.ShapeText(g), g.Template, g.Tier)
+	text := display.Count(g.GPUs, "GPU") + view.ShapeText(g)
+	if g.Template != gang.DefaultTemplate {
+		text += ", template " + g.Template
+	}
+	text += ", tier " + g.Tier
 	if a := g.Array; a != nil {
 		return fmt.Sprintf("array of %s; each %s", view.ArraySizeText(a.Size, a.MaxParallel), text)
 	}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/gangd/gangd/internal/command/internal/project"
 	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/jobspec"
 	"github.com/gangd/gangd/internal/spelling"
 )
 
@@ -99,7 +98,7 @@ func (c checker) lookup(name string) (mode fs.FileMode, found bool) {
 func isWithin(name, dir string) bool { return strings.HasPrefix(name+"/", dir+"/") }
 
 // hasImage reports whether the gang may run in a container. Only the default template is known to have no image.
-func (c checker) hasImage() bool { return c.Image != "" || c.template != jobspec.DefaultTemplate }
+func (c checker) hasImage() bool { return c.Image != "" || c.template != gang.DefaultTemplate }
 
 func (c checker) checkWorkDir() error {
 	dir := path.Clean(c.WorkDir)

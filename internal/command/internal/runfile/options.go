@@ -14,9 +14,6 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// DefaultTemplate is the shipped template that allows every override.
-const DefaultTemplate = "jobspec"
-
 // PasswordVariable is the environment variable with the password for -image-auth.
 const PasswordVariable = "GANGD_IMAGE_PASSWORD"
 
@@ -52,7 +49,7 @@ type Options struct {
 
 // textOptions lists the options that copy a string to an attribute, in the order in which the gang file shows them.
 var textOptions = []struct{ attribute, value, usage string }{
-	{"template", DefaultTemplate, "Run in the template `NAME`, which must allow the overrides that the options need."},
+	{"template", gang.DefaultTemplate, "Run in the template `NAME`, which must allow the overrides that the options need."},
 	{"tenant", "", "Run as the tenant `NAME` instead of the token's."},
 	{"tier", "", "The priority tier's `NAME`. Default: production."},
 	{"gpu", "", "Run only on this GPU `MODEL`, such as H100."},
@@ -187,7 +184,7 @@ func (o *Options) IsArray() bool { return *o.texts["array"] != "" }
 func (o *Options) Model() string { return *o.texts["model"] }
 
 // HasDefaultTemplate reports whether the user left the template to gangd.
-func (o *Options) HasDefaultTemplate() bool { return *o.texts["template"] == DefaultTemplate }
+func (o *Options) HasDefaultTemplate() bool { return *o.texts["template"] == gang.DefaultTemplate }
 
 // optionName returns the name of the flag that sets an attribute.
 func optionName(attribute string) string {
