@@ -35,8 +35,8 @@ jobspecs.needs := production torch gangrun mpi
 jobspecs.e2e   := TestJobspecs
 
 training.about  := PyTorch, Lightning, Hugging Face Trainer, DeepSpeed, Accelerate and JAX
-training.needs  := torch gangrun launchers
-training.e2e    := TestPyTorch TestFrameworks TestRunFrameworks TestLaunchers
+training.needs  := torch gangrun launchers uv
+training.e2e    := TestPyTorch TestFrameworks TestRunFrameworks TestDailyLoop TestLaunchers
 training.tagged := TestTraining_
 
 video-models.about  := diffusers pipelines with tiny weights
@@ -72,7 +72,7 @@ python.needs := hatchling
 python.e2e   := TestPythonPackage
 
 guides.about := the commands of the README and the manual
-guides.needs := torch gangrun manual
+guides.needs := torch gangrun manual uv
 guides.e2e   := TestManual
 
 browser.about := the console, the video page and a forwarded TensorBoard, in Chromium

@@ -3,6 +3,7 @@ package e2e
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -51,7 +52,7 @@ func TestManual(t *testing.T) {
 	}
 }
 
-// manualReader is a host with gangd installed, and a python3 that has PyTorch.
+// manualReader is a host with gangd installed, uv, and a python3 that has PyTorch.
 type manualReader struct {
 	*installation
 	host *host
@@ -61,6 +62,7 @@ func newManualReader(t *testing.T) manualReader {
 	i := newInstallation(t, 0)
 	must(t, os.CopyFS(i.dir+"/fixtures", os.DirFS(fixtureDir)))
 	must(t, os.CopyFS(i.dir+"/packages/gangd", os.DirFS(pythonSources+"/gangd")))
+	i.run(exec.Command("install", "-t", i.dir+"/tools", filepath.Join(filepath.Dir(providePython(t, "uv")), "uv")))
 	h := &host{name: "localhost", number: 1, dir: i.dir, env: []string{
 		fmt.Sprintf("PATH=%[1]s/usr/bin:%[1]s/tools:%[1]s/python/bin:%[2]s:/usr/sbin", manualRoot, os.Getenv("PATH")),
 		"TMPDIR=" + manualRoot + "/tmp", "LANG=C.UTF-8", "OMP_NUM_THREADS=1",

@@ -15,7 +15,7 @@ import (
 var queues = [][]string{
 	{
 		"TestCoreLanes", "TestCoreInstall", "TestCoreDevWithSudo", "TestCoreRealGPUs", "TestCoreFailover",
-		"TestPyTorch", "TestFrameworks", "TestRunFrameworks", "TestLanes", "TestBrowser", "TestVideoModels", "TestManual", "TestClassifier", "TestSGLang", "TestWeights",
+		"TestPyTorch", "TestFrameworks", "TestRunFrameworks", "TestDailyLoop", "TestLanes", "TestBrowser", "TestVideoModels", "TestManual", "TestClassifier", "TestSGLang", "TestWeights",
 		"TestLaunchers", "TestChaos", "TestLocalSaves", "TestNoFalseAlarm",
 	},
 	{

@@ -20,8 +20,9 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// startWheelIndex serves a package index with the package "greeting". It counts the requests for its wheel.
-func startWheelIndex(t *testing.T) (url string, wheelRequests *atomic.Int64) {
+// startWheelIndex serves a package index with the package "greeting". The wheel also has the files in extra. The
+// index counts the requests for it.
+func startWheelIndex(t *testing.T, extra fstest.MapFS) (url string, wheelRequests *atomic.Int64) {
 	const wheelName = "greeting-1.0-py3-none-any.whl"
 	var wheel bytes.Buffer
 	w := zip.NewWriter(&wheel)
@@ -31,6 +32,7 @@ func startWheelIndex(t *testing.T) (url string, wheelRequests *atomic.Int64) {
 		"greeting-1.0.dist-info/WHEEL":    {Data: []byte("Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n"), Mode: 0o644},
 		"greeting-1.0.dist-info/RECORD":   {Data: []byte("greeting.py,,\n"), Mode: 0o644},
 	}))
+	must(t, w.AddFS(extra))
 	must(t, w.Close())
 	files := http.FileServerFS(fstest.MapFS{"greeting/" + wheelName: {Data: wheel.Bytes()}})
 	wheelRequests = new(atomic.Int64)
@@ -49,7 +51,7 @@ func startWheelIndex(t *testing.T) (url string, wheelRequests *atomic.Int64) {
 func testUVReusesPackages(t *testing.T, c *testCluster) {
 	c.unprivilegedUser()
 	c.run("nomad", "job", "run", "-detach", "jobspecs/jobspec/jobspec.nomad.hcl")
-	index, wheelRequests := startWheelIndex(t)
+	index, wheelRequests := startWheelIndex(t, nil)
 	uv, err := os.ReadFile(filepath.Join(filepath.Dir(providePython(t, "uv")), "uv"))
 	must(t, err)
 	project := fstest.MapFS{

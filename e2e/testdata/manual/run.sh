@@ -1,0 +1,9 @@
+# shellcheck shell=bash
+# The host has no network, so uv takes the example's package from a wheel that is made of the tests' own copy.
+mkdir -p /mnt/wheels project
+(
+	cd /mnt/python/lib/python3.[0-9][0-9]/site-packages || exit
+	metadata=$(echo tqdm-*.dist-info)
+	python3 -m zipfile -c "/mnt/wheels/${metadata%.dist-info}-py3-none-any.whl" tqdm "$metadata"
+)
+printf '%s\n' 'offline = true' 'no-index = true' 'find-links = ["/mnt/wheels"]' >project/uv.toml
