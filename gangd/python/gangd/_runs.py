@@ -15,8 +15,6 @@ from ._errors import Error, RunFailed, Timeout
 from ._options import Duration, StrPath, Value, duration, flags, joined, pairs, text
 
 _FINAL_STATES = ("failed", "cancelled", "succeeded")
-# A shorter wait may time out before the status of a run that has already ended arrives.
-_MIN_WAIT_SECONDS = 1.0
 
 
 class LogLine(NamedTuple):
@@ -222,7 +220,7 @@ def wait(runs: Iterable[Run], timeout: float | timedelta | None = None, *, check
         for gang in active:
             gang._update(ended.get(gang.id, gang.status))
     for gang in gangs:
-        if not gang.done and seconds is not None and seconds < _MIN_WAIT_SECONDS:
+        if not gang.done:  # the waiter may not have reached it yet
             with contextlib.suppress(Error):
                 gang.refresh()
         if not gang.done:

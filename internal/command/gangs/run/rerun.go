@@ -18,6 +18,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/imageimport"
 	"github.com/gangd/gangd/internal/command/internal/logstream"
 	"github.com/gangd/gangd/internal/command/internal/lookup"
+	"github.com/gangd/gangd/internal/command/internal/program"
 	"github.com/gangd/gangd/internal/command/internal/runfile"
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 	"github.com/gangd/gangd/internal/command/internal/view"
@@ -168,11 +169,11 @@ func (cmd *RerunCommand) changeCommand(original client.Gang, words []string) err
 			return fmt.Errorf("%w.\nEdit the whole command instead: gangd rerun %s -- %s", err, original.ID, whole)
 		}
 		cmd.request.Args = args
-	} else {
-		cmd.request.Command = words[0]
-		cmd.request.Args = words[1:]
+		return nil
 	}
-	return nil
+	cmd.request.Command = words[0]
+	cmd.request.Args = words[1:]
+	return program.CheckWords(words)
 }
 
 // showCommand prints the command of an accepted rerun, in which the agent has hidden any secrets.
@@ -215,6 +216,7 @@ func (cmd *RerunCommand) followProgress(ctx context.Context, t *terminal.Termina
 		f.PrintStillRunning()
 		return cmdline.Fail(ctx, t, err)
 	}
+	defer view.WarnOfSeparateCopies(t, ended...)
 	if cmd.asJSON {
 		t.PrintJSON(client.Gangs{Gangs: ended, Total: len(ended)})
 	}

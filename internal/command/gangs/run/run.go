@@ -157,6 +157,7 @@ func (cmd *Command) submitAndFollow(ctx context.Context, c *client.Client, argv 
 	progress := cmd.status.Err
 	if cmd.asJSON {
 		progress = io.Discard
+		upload.PrintNotes(cmd.status.Err, archive)
 	}
 	if err := uploads.SendProjects(ctx, progress, archive); err != nil {
 		return cmdline.Fail(ctx, cmd.status, err)

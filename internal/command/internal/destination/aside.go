@@ -125,11 +125,11 @@ func removeContent(dir string) error {
 // PublishFile moves a downloaded file to path. A different file that is there is moved aside first, and its new path
 // is returned. A file has no marker, so its name gets the time at which it was written, as in sea.20260131-154502.mp4.
 func PublishFile(staged, path string) (aside string, err error) {
+	earlier, isDownload := ReadMarker(path)
 	info, err := os.Lstat(path)
 	switch {
 	case err != nil:
-	case info.IsDir() && IsDownload(path):
-		earlier, _ := ReadMarker(path)
+	case info.IsDir() && isDownload && !earlier.Code:
 		aside = unusedName(filepath.Clean(path)+"."+earlier.ID, "")
 	case info.Mode().IsRegular() && !isSameEntry(path, staged):
 		extension := filepath.Ext(path)

@@ -20,8 +20,8 @@ import (
 // PartialSuffix ends the name of a directory that holds an unfinished download of a checkpoint.
 const PartialSuffix = ".gangd-partial"
 
-// ErrOccupied means that a destination holds something other than a download.
-var ErrOccupied = errors.New("it exists, and is neither an empty directory nor an earlier download; remove it, or choose another path")
+// ErrOccupied means that a destination holds something other than downloaded results.
+var ErrOccupied = errors.New("it exists, and is neither an empty directory nor an earlier download of results; remove it, or choose another path")
 
 // reservedName matches the names that this package and its callers use in a destination. They are not its content.
 var reservedName = regexp.MustCompile(`^\.gangd-(download|partial|earlier\..+|[A-Z2-7]{26,})$`)
@@ -43,7 +43,8 @@ func StagingDir(path string) (string, error) {
 		return parent, os.MkdirAll(parent, 0o755)
 	}
 	names, err := content(path)
-	if errors.Is(err, syscall.ENOTDIR) || len(names) > 0 && !IsDownload(path) {
+	earlier, isDownload := ReadMarker(path)
+	if errors.Is(err, syscall.ENOTDIR) || len(names) > 0 && (!isDownload || earlier.Code) {
 		return "", ErrOccupied
 	}
 	return path, err

@@ -47,3 +47,15 @@ func TestPublish_OverwritesNothing(t *testing.T) {
 		}
 	}
 }
+
+func TestPublish_LeavesDownloadedCodeInPlace(t *testing.T) {
+	t.Chdir(t.TempDir())
+	must(t, os.CopyFS(".", fstest.MapFS{"project/train.py": {}, "output/model": {}}))
+	_, err := Publish("project", "work", "train-1")
+	must(t, errors.Join(err, MarkAsCode("work")))
+	if _, err := Publish("output", "work", "train-2"); !errors.Is(err, ErrOccupied) {
+		t.Errorf("got %v, want ErrOccupied", err)
+	}
+	_, err = os.Stat("work/train.py")
+	must(t, err)
+}

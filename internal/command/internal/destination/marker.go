@@ -18,6 +18,8 @@ type Marker struct {
 	Existed bool `json:"existed,omitempty"`
 	// MovedAside means that a later download has taken this one's place.
 	MovedAside bool `json:"moved_aside,omitempty"`
+	// Code means that the directory holds a gang's project. The user may work in it, so no download takes its place.
+	Code bool `json:"code,omitempty"`
 }
 
 // validID matches the IDs that can be part of a file name.
@@ -42,7 +44,14 @@ func ReadMarker(dir string) (Marker, bool) {
 	return m, true
 }
 
-// write marks dir, which has no marker yet.
+// MarkAsCode records that a download is a gang's project.
+func MarkAsCode(dir string) error {
+	m, _ := ReadMarker(dir) // dir has just been published
+	m.Code = true
+	return m.write(dir)
+}
+
+// write gives dir this marker.
 func (m Marker) write(dir string) error {
 	content, err := json.Marshal(m)
 	if err != nil {

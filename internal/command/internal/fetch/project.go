@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/command/internal/destination"
 	"github.com/gangd/gangd/internal/command/internal/lookup"
 	"github.com/gangd/gangd/internal/command/internal/view"
 	"github.com/gangd/gangd/internal/store/dirtar"
@@ -38,6 +39,9 @@ func (d *Downloader) ProjectByID(ctx context.Context, c *client.Client, prefix, 
 	}
 	to := d.target(view.GroupID(g), path)
 	if err := to.writeDirectory(func(dir *os.Root) error { return writeUploads(ctx, c, g, dir) }); err != nil {
+		return err
+	}
+	if err := destination.MarkAsCode(path); err != nil {
 		return err
 	}
 	fmt.Fprintf(d.Terminal.Out, "Wrote the project of %s to %s\n", view.GroupID(g), path)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -105,8 +106,8 @@ func (to target) assemble(write func(whole target) error) error {
 	whole := to
 	whole.staged = filepath.Join(staging, "tree")
 	writeErr := write(whole)
-	if _, err := os.Lstat(whole.staged); err != nil { // nothing was written
-		return writeErr
+	if parts, err := os.ReadDir(whole.staged); errors.Is(err, fs.ErrNotExist) || len(parts) == 0 && writeErr != nil {
+		return writeErr // nothing was written, so an earlier download stays
 	}
 	if err := to.place(whole.staged); err != nil {
 		return fmt.Errorf("write output to %s: %w", to.path, err)

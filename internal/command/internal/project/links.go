@@ -113,6 +113,9 @@ func (t *tree) follow(ctx context.Context, link file, target string) (file, erro
 			return file{}, err
 		}
 	}
+	if !link.explicit && filepath.Ext(target) == ".log" && t.isHidden(link, target) {
+		return file{}, nil // tools such as Weights & Biases link their logs in ~/.cache, which no program reads
+	}
 	if err := t.checkTarget(link, target, info); err != nil {
 		return file{}, err
 	}
@@ -245,6 +248,14 @@ func (t *tree) checkLinks() error {
 		}
 	}
 	return nil
+}
+
+// followedLinksNote returns a line that names the links whose targets are uploaded, or "".
+func (t *tree) followedLinksNote() string {
+	if len(t.followed) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("copied    %s (links out of the project)", shortList(t.followed))
 }
 
 // sharedLinksNote returns a line that names the links to shared storage, or "".

@@ -24,7 +24,11 @@ func (c packCase) run(t *testing.T) {
 	} else if len(archive.Parts) > 0 {
 		got = unpackedNames(t, archive)
 	}
-	messages += strings.Join(archive.Notes(), "\n")
+	for _, note := range archive.Notes() {
+		if c.message != "" || !strings.HasPrefix(note, "copied") { // most cases follow a link
+			messages += note
+		}
+	}
 	if got != c.want || !strings.Contains(messages, c.message) || c.message == "" && messages != "" {
 		t.Errorf("got %q and the messages %q, want %q and %q", got, messages, c.want, c.message)
 	}
@@ -34,7 +38,7 @@ func TestPack_LinksOutOfTheProject(t *testing.T) {
 	const venv = "mkdir -p v/bin ~/.pyenv; touch v/pyvenv.cfg ~/.pyenv/python; "
 	for name, c := range map[string]packCase{
 		"file and directories": {script: "mkdir ../e; chmod +x ../c/a; ln -s ../c/a b; ln -s ../c ../e .", want: "b* c/a* e/"},
-		"absolute":             {script: `touch ~/b; ln -s "$(dirname $PWD)/c" ~/b .`, want: "b c/a"},
+		"absolute":             {script: `touch ~/b; ln -s "$(dirname $PWD)/c" ~/b .`, want: "b c/a", message: "copied    b, c"},
 		"chain":                {script: "ln -s c ../d; ln -s ../d e; ln -s e f; ln -s f/a g", want: "e/a f>e g>e/a"},
 		"links in the target":  {script: "mkdir ../d; touch b; ln -s ../c .; ln -s ../d ../p/b ../c; ln -s ../c ../d", want: "b c/a c/b>../b c/d/c>.."},
 		"cycle":                {script: "ln -s a b; ln -s b a", want: "a>b b>a"},
@@ -57,6 +61,7 @@ func TestPack_LinksOutOfTheProject(t *testing.T) {
 		"tracked":          {script: "ln -s ../c .; repo", message: `the link "c": its target`},
 		"tracked included": {script: "ln -s ../c .; repo", include: "c", want: "c/a"},
 		"hidden":           {script: "mkdir -p ~/.config/a; ln -s ~/.config/a .", message: "is hidden"},
+		"a tool's log":     {script: "mkdir ~/.cache; touch ~/.cache/a.log b; ln -s ~/.cache/a.log .", want: "b"},
 		"hidden file":      {script: "touch ~/.history; ln -s ~/.history a", message: "is hidden"},
 		"hidden included":  {script: "mkdir -p ~/.cache/m/{s,b}; touch ~/.cache/m/b/w; ln -s ../b/w ~/.cache/m/s; ln -s ~/.cache/m/s .", include: "s", want: "s/w"},
 		"shared settings":  {script: "touch ../.python-version; ln -s ../.python-version .", want: ".python-version"},

@@ -55,7 +55,8 @@ func (a Archive) Notes() []string {
 	if a.tree == nil {
 		return nil
 	}
-	return slices.DeleteFunc([]string{a.tree.downloadsNote(), a.tree.sharedLinksNote()}, func(note string) bool { return note == "" })
+	notes := []string{a.tree.downloadsNote(), a.tree.followedLinksNote(), a.tree.sharedLinksNote()}
+	return slices.DeleteFunc(notes, func(note string) bool { return note == "" })
 }
 
 // Close frees the disk space of the parts' content.

@@ -12,6 +12,9 @@ import (
 // mentionsSlurm matches a condition with which a script may find out whether it runs under Slurm.
 var mentionsSlurm = regexp.MustCompile(`(?i)slurm|srun|sbatch|scontrol`)
 
+// describesJob matches the variables that say which job runs where. A log line does no harm if they are empty.
+var describesJob = regexp.MustCompile(`^\$SLURM(D_NODENAME|_JOB_?ID|_JOB_(NAME|PARTITION)|_(JOB_)?NODELIST|_SUBMIT_HOST)$`)
+
 // script examines the code of one shell script that is sure to run.
 type script struct {
 	*analysis
@@ -72,12 +75,20 @@ func (s script) statements(list []*syntax.Stmt) []finding {
 	var findings []finding
 	for _, statement := range list {
 		found := s.examine(statement)
+		if isLogLine(statement) {
+			found = slices.DeleteFunc(found, func(f finding) bool { return describesJob.MatchString(f.subject) })
+		}
 		findings = append(findings, found...)
 		if len(found) == 0 && s.mayEndWithoutSlurm(statement) {
 			break
 		}
 	}
 	return findings
+}
+
+// isLogLine reports whether a statement only prints its arguments.
+func isLogLine(statement *syntax.Stmt) bool {
+	return (calls(statement, "echo") || calls(statement, "printf")) && len(statement.Redirs) == 0
 }
 
 // examine returns the findings in the parts of a node that are sure to run if the node does.

@@ -143,12 +143,17 @@ func (u *Uploader) SendProjects(ctx context.Context, report io.Writer, archives 
 	if len(uploads) > 0 {
 		fmt.Fprintf(report, "==> project uploaded (%s, %s new)\n", display.Bytes(total), display.Bytes(sent))
 	}
+	PrintNotes(report, archives...)
+	return nil
+}
+
+// PrintNotes prints what the archives leave out, and what became of their links.
+func PrintNotes(report io.Writer, archives ...project.Archive) {
 	for _, archive := range archives {
 		for _, note := range archive.Notes() {
 			fmt.Fprintf(report, "    %s\n", display.Clean(note))
 		}
 	}
-	return nil
 }
 
 // ProjectCacheDir returns the directory for project.Options.CacheDir, or "" if the user has no home directory.

@@ -31,7 +31,7 @@ def adapt(options: Options) -> None:
         option = "--standalone" if args.standalone else "--nnodes=1"
         sys.exit(f"gangd: torchrun {option} cannot join several nodes; omit {option}. {ALONE_HINT}")
     elif fewest.isdigit() and int(fewest) > gang.members:
-        sys.exit(f"gangd: torchrun --nnodes={args.nnodes} would wait for more than the gang's {gang.members} nodes; omit --nnodes")
+        sys.exit(f"gangd: torchrun --nnodes={args.nnodes} would hang on {gang.members} nodes; omit --nnodes")
     elif nodes != str(gang.members):
         restore_defaults(options, given | {"node_rank", "master_addr", "master_port"})
     else:
