@@ -26,7 +26,6 @@ def start_with_cli() -> float:
 def start_with_package() -> float:
     began = time.time()
     run = gangd.run(CLOCK)
-    time.sleep(0.5)  # a second process would compete with the program's start
     return float(next(run.wait().logs()).text) - began
 
 
