@@ -20,8 +20,8 @@ func (e engineer) testSetup() {
 		e.t.Error("the output has what the setup installed")
 	}
 
-	stdout, stderr = e.requireRun(3, "-setup", "echo no such package; exit 3", "--", "echo", "started")
-	requireSubstrings(e.t, stderr, "setup exited with code 3")
+	stdout, stderr = e.requireRun(3, "-setup", "echo no such package", "-setup", "exit 3", "--", "echo", "started")
+	requireSubstrings(e.t, stderr, "no such package", "setup exited with code 3")
 	if stdout != "" {
 		e.t.Errorf("the program ran after its setup had failed: %s", stdout)
 	}

@@ -45,7 +45,7 @@ func (l *lab) requireSuccess() {
 
 func TestSetup_RunsOnceBeforeTheRanksWithTheirEnvironment(t *testing.T) {
 	l := newLab(t)
-	o := shellWithSetup(`sleep 0.2; echo "setup $GREETING"; echo "$PWD" >>count`, `test "$(cat count)" = "$PWD"; ! read input; echo program`)
+	o := shellWithSetup(`sleep 0.2; source /dev/null; echo "setup $GREETING"; echo "$PWD" >>count`, `test "$(cat count)" = "$PWD"; ! read input; echo program`)
 	o.Env = map[string]string{"GREETING": "hello"}
 	c := l.startWithSetup(o)
 	l.requireSuccess()
@@ -55,8 +55,8 @@ func TestSetup_RunsOnceBeforeTheRanksWithTheirEnvironment(t *testing.T) {
 
 func TestSetup_CanInstallTheProgram(t *testing.T) {
 	const install = `mkdir -p "$dir"; printf '#!/bin/sh\necho "installed $1"\n' >"$dir/date"; chmod +x "$dir/date"`
-	for command, dir := range map[string]string{"date": "$HOME/.local/bin", ".venv/bin/date": ".venv/bin"} {
-		t.Run(command, func(t *testing.T) {
+	for dir, command := range map[string]string{"$HOME/.local/bin": "date", ".venv/bin": "date", "tools": "tools/date"} {
+		t.Run(dir, func(t *testing.T) {
 			l := newLab(t)
 			c := l.startWithSetup(gang.Overrides{Setup: "dir=" + dir + "; " + install, Command: command, Args: []string{"a  b"}})
 			l.requireSuccess()

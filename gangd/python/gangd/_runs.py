@@ -143,11 +143,11 @@ class Run:
         With partial=True, the run may have failed or been cancelled, and its files may be cut short.
         """
         self.wait(check=not partial)
-        if self.state == "succeeded":
-            self._call("wait", "-o=" + text(path))
-        else:
-            self._download("-partial", path)
-        return Path(path)
+        if self.state != "succeeded":
+            return self._download("-partial", path)
+        target = Path(path).expanduser()
+        self._call("wait", f"-o={target}")
+        return target
 
     def download_checkpoint(self, path: StrPath) -> Path:
         """Download the newest checkpoint to a directory. The run may still be active."""
@@ -158,8 +158,9 @@ class Run:
         return self._download("-project", path)
 
     def _download(self, option: str, path: StrPath) -> Path:
-        _cli.call(self._address, ["download", option, self.id, str(Path(path).absolute())])
-        return Path(path)
+        target = Path(path).expanduser()
+        _cli.call(self._address, ["download", option, self.id, str(target.absolute())])
+        return target
 
     def _call(self, *arguments: str) -> bytes:
         return _cli.call(self._address, [*arguments, self.id])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Literal
 
@@ -26,7 +27,7 @@ def run(
     project: StrPath | Literal[False] | None = None,
     include: StrPath | Iterable[StrPath] | None = None,
     work_dir: StrPath | None = None,
-    setup: str | None = None,
+    setup: str | Iterable[str] | None = None,
     image: str | None = None,
     image_auth: str | tuple[str, str] | None = None,
     model: str | None = None,
@@ -85,7 +86,7 @@ def run(
         "gpu-memory": size("gpu_memory", gpu_memory),
         "memory": size("memory", memory),
         "cpu": cpu,
-        "project": "" if project is False else project,
+        "project": "" if project is False else project and os.path.expanduser(text(project)),
         "include": include,
         "work-dir": work_dir,
         "setup": setup,

@@ -64,7 +64,7 @@ func TestRecording_RoundTrip(t *testing.T) {
 		}
 	}
 	// Fields that only the runner uses are not recorded.
-	private := regexp.MustCompile(`^gang\.((Artifact|Constraint|Jobspec\w*|Overrides|RegistryAuth|Submission|Volume)\.\w+|Spec\.(Inputs|Overrides|Params)|Derived\.Submission)$`)
+	private := regexp.MustCompile(`^gang\.((Artifact|Constraint|Jobspec\w*|Overrides|RegistryAuth|Source|Submission|Volume)\.\w+|Spec\.(Inputs|Overrides|Params|Source)|Derived\.Submission)$`)
 	missing := slices.DeleteFunc(all.names(false), private.MatchString)
 	if recorded := all.names(true); slices.ContainsFunc(recorded, private.MatchString) {
 		t.Errorf("the recorded fields include private ones: %v", recorded)

@@ -23,5 +23,5 @@ func checkModel(ctx context.Context, c *client.Client, model string) error {
 	if slices.ContainsFunc(registry.Models, func(m client.RegistryModel) bool { return m.Name == name }) {
 		return nil
 	}
-	return gang.RefuseField("model", "%s is not in the registry. To list the models: gangd model list", name)
+	return gang.RefuseField("model", "%s is not in the registry. See gangd model list; an operator adds one with gangd model push", name)
 }

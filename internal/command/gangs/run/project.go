@@ -36,7 +36,7 @@ func (cmd *Command) packProject(ctx context.Context, uploads *upload.Uploader, a
 		return project.Archive{}, fmt.Errorf("cannot upload the project: %w", err)
 	}
 	err = credential.Refusal("the project", archive.Credentials,
-		"To leave it out, list it in .gitignore.",
+		"To leave it out, list it in .gitignore."+cmd.ignoreException(),
 		"To give the program a secret, ignore the file, export the value, and pass -secret-env NAME.",
 		"To upload it anyway, pass -include FILE. It is then stored as long as the run.")
 	if err == nil {
@@ -47,6 +47,14 @@ func (cmd *Command) packProject(ctx context.Context, uploads *upload.Uploader, a
 		return project.Archive{}, err
 	}
 	return archive, nil
+}
+
+// ignoreException completes the advice to ignore a file, which -include overrides.
+func (cmd *Command) ignoreException() string {
+	if len(cmd.options.Include) == 0 {
+		return ""
+	}
+	return " Below an -include, move it instead, or behind a link use the target's .gitignore."
 }
 
 // hasProject reports whether there is anything to upload. It is false without a directory, and for an empty directory

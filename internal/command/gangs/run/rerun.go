@@ -159,8 +159,11 @@ func (cmd *RerunCommand) changeCommand(original client.Gang, words []string) err
 		return nil
 	}
 	old := cmp.Or(cmp.Or(original.Spec, new(client.Spec)).Overrides, new(client.Overrides))
-	if isSetting(words[0]) {
+	if isSetting(words[0]) || isPositional(words[0], old.Command) {
 		args, err := changeSettings(old.Command, old.Args, words)
+		if !isSetting(words[0]) {
+			err = fmt.Errorf("%s is neither a program nor an option, so it is unclear what it replaces", words[0])
+		}
 		if err != nil {
 			whole := cmp.Or(view.CommandText(old.Command, old.Args), "ARG...")
 			if old.Command == "" {

@@ -18,6 +18,8 @@ var (
 	assignmentWord = regexp.MustCompile(`^\+{0,2}([\pL_][\w./@-]*)=`)
 	// scriptWord matches the argument that ends those of a launcher or an interpreter.
 	scriptWord = regexp.MustCompile(`^[^-=][^=]*\.(py|sh)$`)
+	// positionalWord matches a number, or a Python script or a data file that is not named as a program.
+	positionalWord = regexp.MustCompile(`^(\.?\d[\d.e+-]*|[^/]+\.py|.+\.(json|toml|ya?ml|csv|txt))$`)
 	// shellName and inlineScriptOption match a shell that gets its script as an argument, as in bash -ec SCRIPT.
 	shellName          = regexp.MustCompile(`^(ba|da|z|k)?sh$`)
 	inlineScriptOption = regexp.MustCompile(`^-[a-z]*c[a-z]*$`)
@@ -31,6 +33,11 @@ type setting struct {
 
 // isSetting reports whether a word cannot be a command, and so must be meant for the gang's own.
 func isSetting(word string) bool { return strings.HasPrefix(word, "-") || strings.Contains(word, "=") }
+
+// isPositional reports whether a word is more likely an argument of the gang's command than a new command.
+func isPositional(word, command string) bool {
+	return word != command && positionalWord.MatchString(word)
+}
 
 // splitSettings divides arguments into settings. The word after an option is its value, even if it looks like an
 // assignment.

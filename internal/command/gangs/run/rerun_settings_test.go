@@ -42,3 +42,14 @@ func TestChangeSettings(t *testing.T) {
 		t.Errorf("the template's arguments were replaced by %q", args)
 	}
 }
+
+func TestIsPositional(t *testing.T) {
+	for word, want := range map[string]bool{
+		"1e-4": true, ".5": true, "train.py": true, "configs/a.yaml": true,
+		"python": false, "./train.py": false, "7z": false, "eval.py": false,
+	} {
+		if got := isPositional(word, "eval.py"); got != want {
+			t.Errorf("%s: got %t, want %t", word, got, want)
+		}
+	}
+}

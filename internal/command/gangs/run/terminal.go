@@ -34,6 +34,9 @@ func (cmd *Command) attach(ctx context.Context, c *client.Client, g client.Gang,
 	}
 
 	fmt.Fprintf(cmd.status.Err, "==> The gang ends when %s exits, or after %s (-max-run)\n", display.Clean(argv[0]), display.Duration(g.Spec.MaxRun))
+	if o := g.Spec.Overrides; o != nil && o.Setup != "" {
+		fmt.Fprintf(cmd.status.Err, "==> It starts after the setup. To watch that: gangd logs -f %s\n", g.ID)
+	}
 	if cmd.awaitForeground(ctx) != nil {
 		return exit.Interrupted
 	}

@@ -21,7 +21,7 @@ import (
 const PartialSuffix = ".gangd-partial"
 
 // ErrOccupied means that a destination holds something other than downloaded results.
-var ErrOccupied = errors.New("it exists, and is neither an empty directory nor an earlier download of results; remove it, or choose another path")
+var ErrOccupied = errors.New("it exists, and is neither an empty directory nor an earlier download of results; choose another path")
 
 // reservedName matches the names that this package and its callers use in a destination. They are not its content.
 var reservedName = regexp.MustCompile(`^\.gangd-(download|partial|earlier\..+|[A-Z2-7]{26,})$`)

@@ -90,6 +90,9 @@ func (o *Options) programAttributes(argv []string) object {
 		out.set(gang.FieldProject, o.Project)
 	}
 	out.setList(gang.FieldInclude, o.Include)
+	if len(o.setup) > 0 {
+		out.set(gang.FieldSetup, strings.Join(o.setup, "\n"))
+	}
 	out.set(gang.OverrideCommand, argv[0])
 	out.setList(gang.OverrideArgs, argv[1:])
 	out.setMap(gang.OverrideEnv, o.env)
@@ -143,7 +146,7 @@ func (o *Options) lifecycleAttributes() object {
 	return out
 }
 
-var scriptPath = regexp.MustCompile(`^[\w./-]+\.(py|sh)$`)
+var scriptPath = regexp.MustCompile(`^[\w./-]+\.(py|sh|sbatch|slurm)$`)
 
 // nameFor names a gang after its first script, as "train" for "torchrun train.py", or else after its program.
 func nameFor(argv []string) string {

@@ -39,6 +39,7 @@ type Options struct {
 	// by the attribute's name.
 	texts   map[string]*string
 	counts  map[string]*int
+	setup   []string
 	env     map[string]string
 	secrets map[string]string
 	labels  map[string]string
@@ -59,7 +60,6 @@ var textOptions = []struct{ attribute, value, usage string }{
 	{"estimate", "", "The expected run time, as a `DURATION`. It lets a short gang start sooner."},
 	{"array", "", "Run one gang for each of these `INDEXES`, such as 0-99 or 0-99%10. Each finds its own\nin GANGD_ARRAY_INDEX."},
 	{"image", "", "Run in this container `IMAGE`. COMMAND replaces its ENTRYPOINT and CMD."},
-	{"setup", "", "Run this shell `COMMAND` once on each node first, to install what the program needs."},
 	{"model", "", "Provide the model `NAME` or NAME@VERSION from the registry, in $GANGD_MODEL_DIR."},
 	{"processes", "node", "Run COMMAND once for each `UNIT`. With node, it starts its own workers, as torchrun and\nLightning do. With gpu, it is a worker, and gets torchrun's variables."},
 	{"work_dir", "", "Start in this `DIRECTORY`, which is absolute or relative to the project."},
@@ -85,6 +85,7 @@ func NewOptions(flags *flag.FlagSet, getenv func(string) string) *Options {
 	flags.BoolVar(&o.Terminal, "t", false, "Run COMMAND, such as bash, in a terminal on the first node. The gang ends with it, or\nwith the connection.")
 	flags.StringVar(&o.Project, "project", ".", "Upload this `DIRECTORY`, and start in a copy of it. With -project= nothing is uploaded.\nA home directory is uploaded only if you name it here.")
 	flags.Func(gang.FieldInclude, "Upload this `PATH` of the project even if git ignores it, or if it is a credential. May\nbe repeated.", o.addInclude)
+	flags.Func(gang.FieldSetup, "Run this shell `COMMAND` once on each node first, to install what the program needs. May\nbe repeated.", o.addSetup)
 	flags.BoolVar(&o.Checkpoint, "checkpoint", false, "Keep $GANGD_CHECKPOINT_DIR across preemptions and lost nodes, so that the program can\nresume.")
 	flags.StringVar(&o.name, "name", "", "The gang's `NAME`. Default: that of the script or command.")
 	flags.Func("gpus", "Use `N` GPUs in total. Default: one on each node, or -gpus-per-node.", parsePositive(&o.gpus))
@@ -122,6 +123,13 @@ func (o *Options) declareCount(flags *flag.FlagSet, attribute, usage string) {
 		o.counts[attribute] = &n
 		return nil
 	})
+}
+
+func (o *Options) addSetup(command string) error {
+	if command != "" {
+		o.setup = append(o.setup, command)
+	}
+	return nil
 }
 
 func (o *Options) addInclude(path string) error {

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -52,6 +53,9 @@ func (h Overrides) PrepareLane(ctx context.Context, a machine.Prepare, d *launch
 		return err
 	}
 	d.Program, err = overrideProgram(d.Lane, o)
+	if errors.Is(err, fs.ErrNotExist) && o.Command == "uv" {
+		err = fmt.Errorf("%w; install it on the nodes, or with the setup \"pip install uv\"", err)
+	}
 	if err != nil {
 		return launch.BadProgram(d.Lane.TaskDir, fmt.Errorf("command: %w", err), machine.ErrNotStarted)
 	}

@@ -150,7 +150,7 @@ func (d *RunDraft) resolve(c process.Command, local int) (process.Command, error
 	default:
 		c.Env = slices.DeleteFunc(envList(envMap(slices.Concat(c.Env, gangVars))), isRemoval)
 	}
-	c.Env = d.withInstallDefaults(c.Env)
+	c.Env = d.withInstallDefaults(c)
 	c.Env = d.prependPythonPath(c.Env)
 	return c, nil
 }

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
 	"github.com/gangd/gangd/plugins/driver/process"
@@ -16,13 +17,16 @@ import (
 // program is looked up only then, because the setup may install it.
 const awaitSetup = `read -r ready && exec "$@" </dev/null`
 
+// defineSource precedes a setup on its first line. Users write "source", which not every /bin/sh has.
+const defineSource = `command -v source >/dev/null || source() { . "$@"; }; `
+
 // SetupCommand returns the command that must succeed before the ranks run their program, or nil if the gang has none.
 // Each rank waits until it has read one line from its standard input.
 func (c *Config) SetupCommand() []string {
 	if c.d.Overrides.Setup == "" {
 		return nil
 	}
-	return []string{"/bin/sh", "-e", "-c", c.d.Overrides.Setup, "setup"}
+	return []string{"/bin/sh", "-e", "-c", defineSource + c.d.Overrides.Setup, "setup"}
 }
 
 // afterSetup makes a rank's resolved command wait for the gang's setup, if there is one.
@@ -35,14 +39,18 @@ func (d *RunDraft) afterSetup(c process.Command) process.Command {
 	return c
 }
 
-// withInstallDefaults returns an environment in which a plain "pip install" works, if the gang has a setup. Where pip
-// cannot write to its interpreter's directories, it installs below ~/.local.
-func (d *RunDraft) withInstallDefaults(list []string) []string {
-	env := envMap(list)
-	if d.Overrides.Setup == "" || env["HOME"] == "" {
-		return list
+// withInstallDefaults returns a command's environment. If the gang has a setup, the command finds the programs that
+// it installs in .venv, or below ~/.local, as pip does if it cannot write to its interpreter's directories.
+func (d *RunDraft) withInstallDefaults(c process.Command) []string {
+	if d.Overrides.Setup == "" {
+		return c.Env
 	}
-	env["PATH"] = filepath.Join(env["HOME"], ".local/bin") + ":" + cmp.Or(env["PATH"], process.DefaultPath)
+	env := envMap(c.Env)
+	searchPath := []string{filepath.Join(c.Dir, ".venv/bin")}
+	if env["HOME"] != "" {
+		searchPath = append(searchPath, filepath.Join(env["HOME"], ".local/bin"))
+	}
+	env["PATH"] = strings.Join(append(searchPath, cmp.Or(env["PATH"], process.DefaultPath)), ":")
 
 	// Distributions forbid installs outside a virtual environment (PEP 668), to protect their own programs. That
 	// does not apply to a home directory or container that is discarded after the run.
