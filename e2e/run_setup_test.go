@@ -20,7 +20,7 @@ func (e engineer) testSetup() {
 		e.t.Error("the output has what the setup installed")
 	}
 
-	stdout, stderr = e.requireRun(3, "-setup", "echo no such package", "-setup", "exit 3", "--", "echo", "started")
+	stdout, stderr = e.requireRun(3, "-setup", "echo no such package; (exit 3) && true", "-setup", "true", "--", "echo", "started")
 	requireSubstrings(e.t, stderr, "no such package", "setup exited with code 3")
 	if stdout != "" {
 		e.t.Errorf("the program ran after its setup had failed: %s", stdout)

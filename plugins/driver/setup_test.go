@@ -45,7 +45,7 @@ func (l *lab) requireSuccess() {
 
 func TestSetup_RunsOnceBeforeTheRanksWithTheirEnvironment(t *testing.T) {
 	l := newLab(t)
-	o := shellWithSetup(`sleep 0.2; source /dev/null; echo "setup $GREETING"; echo "$PWD" >>count`, `test "$(cat count)" = "$PWD"; ! read input; echo program`)
+	o := shellWithSetup(`sleep 0.2; echo 'echo "setup $1"' >env.sh; source env.sh $GREETING; echo "$PWD" >>count`, `test "$(cat count)" = "$PWD"; ! read input; echo program`)
 	o.Env = map[string]string{"GREETING": "hello"}
 	c := l.startWithSetup(o)
 	l.requireSuccess()

@@ -135,6 +135,9 @@ func (c cache) measure(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+	if modTime(c.join(forgivenFile)).Before(began) {
+		c.forgivenSize(size) // later growth counts again
+	}
 	draft := c.join(usageFile + ".new")
 	if err := errors.Join(os.WriteFile(draft, gang.Encode(size), 0o600), os.Chtimes(draft, began, began)); err != nil {
 		return err

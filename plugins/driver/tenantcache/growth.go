@@ -40,7 +40,7 @@ func (s Store) Growth(ctx context.Context) map[string]allocdir.Space {
 }
 
 // forgiveGrowth records that the cache may hold additions of a gang that has ended. Measuring is expensive, so the
-// size is filled in only when Growth needs it.
+// size is filled in by the next measurement.
 func (c cache) forgiveGrowth() {
 	_ = os.WriteFile(c.join(forgivenFile), nil, 0o600) // an empty file needs no free space
 }

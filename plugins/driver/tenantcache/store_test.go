@@ -297,7 +297,6 @@ func TestGrowth_ChargesNoLaneForAGangThatHasEnded(t *testing.T) {
 		}
 
 		n.sweep()
-		n.store.Growth(t.Context())
 		must(t, os.WriteFile(cached(long, "own"), make([]byte, 2*mib), 0o600))
 		if growth := n.store.Growth(t.Context())["long"]; growth.Bytes/mib != 2 {
 			t.Errorf("swept %t: the lane is charged %d bytes, want its own 2 MiB", swept, growth.Bytes)

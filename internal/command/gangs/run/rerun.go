@@ -45,7 +45,7 @@ func (cmd *RerunCommand) Describe() cmdline.Description {
 		Text: "Submits a new gang with the specification, uploaded code and model version of a finished\n" +
 			"one, and follows it. Current policy applies. ID may be a name, a prefix or an array element.\n\n" +
 			"Options or NAME=VALUE words after -- change those of the program, and its other\n" +
-			"arguments stay. Anything else after -- replaces the whole command.\n\n" +
+			"arguments stay. A program after -- starts a whole new command.\n\n" +
 			"    gangd rerun -o results train -- --lr 1e-3\n" +
 			"    gangd rerun train -- python evaluate.py\n\n" +
 			"With -o, the command behaves like gangd run: it streams the program's output,\n" +

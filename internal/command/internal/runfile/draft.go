@@ -91,7 +91,7 @@ func (o *Options) programAttributes(argv []string) object {
 	}
 	out.setList(gang.FieldInclude, o.Include)
 	if len(o.setup) > 0 {
-		out.set(gang.FieldSetup, strings.Join(o.setup, "\n"))
+		out.set(gang.FieldSetup, setupScript(o.setup))
 	}
 	out.set(gang.OverrideCommand, argv[0])
 	out.setList(gang.OverrideArgs, argv[1:])
@@ -115,6 +115,15 @@ func (o *Options) programAttributes(argv []string) object {
 		out.set(gang.OverrideVolumes, volumes)
 	}
 	return out
+}
+
+// setupScript joins the commands of -setup. Each gets a subshell, because the shell's -e would overlook the failure of
+// a list such as "a && b" that is not the last.
+func setupScript(commands []string) string {
+	if len(commands) == 1 {
+		return commands[0]
+	}
+	return "( " + strings.Join(commands, " ); ( ") + " )"
 }
 
 // secretAttributes returns the attributes that hold secrets.

@@ -105,7 +105,7 @@ func TestCheck_AcceptsCorrectJobs(t *testing.T) {
 		{script: "#SBATCH --nodes=1 --gres=gpu:1 --mem=4G --time=02:00:00 --export=ALL -o %j.out"},
 		{script: "##SBATCH --array=1-3\n# SBATCH --nodes=2\ntrain\n#SBATCH --nodes=2"},
 
-		{script: `echo "job $SLURM_JOB_ID on $SLURMD_NODENAME"`},
+		{script: `echo "job $SLURM_JOB_ID on $SLURMD_NODENAME" >&2`},
 		{script: "# srun train $SLURM_PROCID\necho '$SLURM_PROCID' \\$SLURM_JOB_ID SLURM_NNODES srun # $SLURM_NODEID"},
 		{script: "cat <<'EOF'\nsrun $SLURM_PROCID\nEOF"},
 		{script: "mkdir ${SLURM_PROCID:-0} ${SLURM_NNODES-1} ${SLURM_JOB_ID:+job $SLURM_JOB_ID} ${RANK:-$SLURM_PROCID} $((${SLURM_NODEID:-0} + 1))"},

@@ -88,7 +88,8 @@ func (s script) statements(list []*syntax.Stmt) []finding {
 
 // isLogLine reports whether a statement only prints its arguments.
 func isLogLine(statement *syntax.Stmt) bool {
-	return (calls(statement, "echo") || calls(statement, "printf")) && len(statement.Redirs) == 0
+	writesFile := slices.ContainsFunc(statement.Redirs, func(r *syntax.Redirect) bool { return r.Op != syntax.DplOut })
+	return calls(statement, "echo") && !writesFile
 }
 
 // examine returns the findings in the parts of a node that are sure to run if the node does.

@@ -17,8 +17,9 @@ import (
 // program is looked up only then, because the setup may install it.
 const awaitSetup = `read -r ready && exec "$@" </dev/null`
 
-// defineSource precedes a setup on its first line. Users write "source", which not every /bin/sh has.
-const defineSource = `command -v source >/dev/null || source() { . "$@"; }; `
+// chooseShell runs its argument in bash, for which users write, or in sh if an image has no bash. With +h, bash forgets
+// where it has found a program, so "python3" means that of a .venv as soon as the setup has created one.
+const chooseShell = `command -v bash >/dev/null && exec bash +h -e -c "$1" setup; exec /bin/sh -e -c "$1" setup`
 
 // SetupCommand returns the command that must succeed before the ranks run their program, or nil if the gang has none.
 // Each rank waits until it has read one line from its standard input.
@@ -26,7 +27,7 @@ func (c *Config) SetupCommand() []string {
 	if c.d.Overrides.Setup == "" {
 		return nil
 	}
-	return []string{"/bin/sh", "-e", "-c", defineSource + c.d.Overrides.Setup, "setup"}
+	return []string{"/bin/sh", "-c", chooseShell, "gangd", c.d.Overrides.Setup}
 }
 
 // afterSetup makes a rank's resolved command wait for the gang's setup, if there is one.
