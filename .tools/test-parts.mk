@@ -31,7 +31,7 @@ images.needs := production
 images.e2e   := TestImages
 
 jobspecs.about := Nomad jobs compared with plain Nomad, MPI and projects
-jobspecs.needs := production torch gangrun mpi
+jobspecs.needs := production torch gangrun mpi uv
 jobspecs.e2e   := TestJobspecs
 
 training.about  := PyTorch, Lightning, Hugging Face Trainer, DeepSpeed, Accelerate and JAX
@@ -120,7 +120,7 @@ ifneq ($(filter vuln,$(selected_parts)),)
 	@$(MAKE) --no-print-directory vuln
 endif
 
-.PHONY: need-autoscaler need-bindfs need-chromium need-gangrun need-hatchling need-launchers need-manual need-mpi need-production need-release need-sglang need-shards need-tensorboard need-tofu need-torch
+.PHONY: need-autoscaler need-bindfs need-chromium need-gangrun need-hatchling need-launchers need-manual need-mpi need-production need-release need-sglang need-shards need-tensorboard need-tofu need-torch need-uv
 need-autoscaler: autoscaler
 need-bindfs:
 	@.tools/packages bindfs
@@ -150,3 +150,5 @@ need-tofu:
 	@.tools/conda tofu >/dev/null
 need-torch:
 	@.tools/python/provide torch >/dev/null
+need-uv:
+	@.tools/python/provide uv >/dev/null

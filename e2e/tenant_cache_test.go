@@ -22,7 +22,7 @@ import (
 
 // startWheelIndex serves a package index with the package "greeting". The wheel also has the files in extra. The
 // index counts the requests for it.
-func startWheelIndex(t *testing.T, extra fstest.MapFS) (url string, wheelRequests *atomic.Int64) {
+func startWheelIndex(t testing.TB, extra fstest.MapFS) (url string, wheelRequests *atomic.Int64) {
 	const wheelName = "greeting-1.0-py3-none-any.whl"
 	var wheel bytes.Buffer
 	w := zip.NewWriter(&wheel)
