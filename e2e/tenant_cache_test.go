@@ -57,13 +57,13 @@ func testUVReusesPackages(t *testing.T, c *testCluster) {
 	project := fstest.MapFS{
 		"uv":             {Data: uv, Mode: 0o755}, // tenants cannot see the tools in /var/tmp
 		"pyproject.toml": {Data: []byte("[project]\nname = 'p'\nversion = '1'\nrequires-python = '>=3.9'\ndependencies = ['greeting']\n")},
-		"train.py":       {Data: []byte("import greeting, os\nprint(greeting.TEXT, 'is linked:', os.stat(greeting.__file__).st_nlink > 1)\n")},
+		"train.py":       {Data: []byte("import greeting, os\nprint(greeting.TEXT, 'is linked:', os.stat(greeting.__file__).st_nlink > 1, greeting.__cached__)\n")},
 		"train.sh":       {Data: []byte("./uv sync && .venv/bin/python train.py\n")},
 	}
 	run := func(e engineer, args ...string) (stderr string) {
 		offline := []string{"-env", "UV_DEFAULT_INDEX=" + index, "-env", "UV_PYTHON=/usr/bin/python3", "-env", "UV_PYTHON_DOWNLOADS=never"}
 		stdout, stderr := e.requireRun(0, append(offline, args...)...)
-		requireSubstrings(t, stdout, "hello is linked: True")
+		requireSubstrings(t, stdout, "hello is linked: True /run/gangd-cache/cache/")
 		return stderr
 	}
 	e := newEngineer(t, c.tenant("cache-user"), project)

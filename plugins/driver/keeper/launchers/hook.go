@@ -3,6 +3,8 @@
 // Only torchrun takes its rendezvous from variables, which package launch sets. For the others, a sitecustomize module
 // on PYTHONPATH edits the options that the launcher has parsed. That works in any Python environment, and however the
 // launcher is started, unless a script replaces PYTHONPATH. The hook then fails a run whose launcher cannot join.
+//
+// The same sitecustomize module keeps the bytecode of a project's packages in the tenant's cache.
 package launchers
 
 import (

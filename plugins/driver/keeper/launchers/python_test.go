@@ -52,6 +52,31 @@ func TestPython_OtherProgramsKeepTheirPathAndSitecustomize(t *testing.T) {
 	}
 }
 
+// Two versions of a package can have files of one size and time, which Python's own check cannot tell apart.
+func TestPython_EnvironmentsShareTheBytecodeOfTheSameFile(t *testing.T) {
+	const program = `
+import glob, os, sys
+sys.path.append(os.environ["PYTHONPATH"].split(":")[0])
+import gangd_bytecode
+os.chdir(sys.argv[1])
+gangd_bytecode.redirect(os.getcwd(), os.getcwd() + "/bytecode")
+sys.dont_write_bytecode = False
+for version in "12":
+    with open(version, "w") as source:
+        source.write("VERSION = " + version)
+    os.utime(version, (0, 0))
+for environment, version in ("a1", "b1", "c2"):
+    os.mkdir(environment)
+    os.link(version, environment + "/package.py")
+    sys.path.insert(0, os.path.abspath(environment))
+    print(__import__("package").VERSION, len(glob.glob("bytecode/*/*")), end=", ")
+    del sys.modules["package"]
+`
+	if got, want := runPython(t, "", "", "-c", program, t.TempDir()), "1 1, 1 1, 2 2, "; got != want {
+		t.Errorf("got the versions and numbers of bytecode files %q, want %q", got, want)
+	}
+}
+
 func TestPython_Torchrun(t *testing.T) {
 	const (
 		member1 = "GROUP_WORLD_SIZE=2 PET_NODE_RANK=1 PET_MASTER_ADDR=a PET_MASTER_PORT=7 PET_RDZV_ENDPOINT=a:7 CUDA_VISIBLE_DEVICES=4,5,6 "

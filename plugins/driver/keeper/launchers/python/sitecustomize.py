@@ -1,4 +1,4 @@
-"""Installs gangd's support for launchers, and then runs the sitecustomize module that this one hides, if there is one.
+"""Installs gangd's support for launchers and bytecode, and then runs the sitecustomize module that this one hides, if there is one.
 
 Every Python process of a gang runs this file, so it must be valid in any version of Python.
 """
@@ -9,6 +9,8 @@ import sys
 try:
     if sys.hexversion >= 0x03080000:
         __import__("gangd_launchers").install()
+        if sys.prefix != sys.base_prefix:
+            __import__("gangd_bytecode").install()
 finally:
     sys.path.remove(os.path.dirname(__file__))
 
