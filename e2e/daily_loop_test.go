@@ -23,6 +23,18 @@ python-downloads = "never"
 index = [{ url = %q, default = true }]
 `
 
+// installUV returns a directory with uv that tenants can see, unlike the tools in /var/tmp.
+func installUV(t *testing.T) string {
+	dir, err := os.MkdirTemp("/run", "gangd-uv-")
+	must(t, err)
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	uv, err := os.ReadFile(filepath.Join(filepath.Dir(providePython(t, "uv")), "uv"))
+	must(t, err)
+	must(t, os.WriteFile(filepath.Join(dir, "uv"), uv, 0o755))
+	must(t, os.Chmod(dir, 0o755))
+	return dir
+}
+
 // TestDailyLoop follows a model engineer on `sudo gangd dev`. From a git repository whose pyproject.toml needs a
 // package that the nodes lack, the engineer fine-tunes a model on two nodes, edits the script, runs the same command
 // again, and sweeps from Python.
@@ -33,7 +45,7 @@ func TestDailyLoop(t *testing.T) {
 	sources, err := filepath.Abs(pythonSources)
 	must(t, err)
 	i.env = []string{fmt.Sprintf("PATH=%[1]s/usr/bin:%[1]s/tools:%[2]s:%[3]s:%[4]s",
-		i.dir, filepath.Dir(torchPython(t)), filepath.Dir(providePython(t, "uv")), os.Getenv("PATH"))}
+		i.dir, filepath.Dir(torchPython(t)), installUV(t), os.Getenv("PATH"))}
 	dev, _ := i.startDev()
 	defer dev.Process.Signal(syscall.SIGTERM)
 
