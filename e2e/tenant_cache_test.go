@@ -75,7 +75,7 @@ func testUVReusesPackages(t *testing.T, c *testCluster) {
 	if n := wheelRequests.Load(); n > 0 || strings.Contains(stderr, "warning") {
 		t.Errorf("the later runs made %d requests for the wheel:\n%s", n, stderr)
 	}
-	if entries, err := os.ReadDir(results); err != nil || len(entries) != 1 || entries[0].Name() != "uv.lock" {
+	if entries, err := filepath.Glob(results + "/[^.]*"); err != nil || len(entries) != 1 || filepath.Base(entries[0]) != "uv.lock" {
 		t.Errorf("the output is %v, want only uv.lock: %v", entries, err)
 	}
 

@@ -4,6 +4,9 @@ mkdir -p /mnt/wheels project
 (
 	cd /mnt/python/lib/python3.[0-9][0-9]/site-packages || exit
 	metadata=$(echo tqdm-*.dist-info)
-	python3 -m zipfile -c "/mnt/wheels/${metadata%.dist-info}-py3-none-any.whl" tqdm "$metadata"
+	cp -r tqdm "$metadata" /mnt/wheels
+	cd /mnt/wheels || exit
+	sed -i '/^Requires-Dist:/d' "$metadata/METADATA" # uv would also resolve what tqdm needs on Windows
+	python3 -m zipfile -c "${metadata%.dist-info}-py3-none-any.whl" tqdm "$metadata"
 )
 printf '%s\n' 'offline = true' 'no-index = true' 'find-links = ["/mnt/wheels"]' >project/uv.toml
