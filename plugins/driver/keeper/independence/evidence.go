@@ -17,14 +17,25 @@ type evidence struct {
 	masterPort uint16
 	// listening holds the ports on which the lane has listened. A server may close its listener after the rendezvous.
 	listening map[uint16]bool
+	// own holds the inodes of the lane's sockets in the previous sample. A process that is exiting still has its
+	// sockets, but no longer lists them, so its end of a connection would seem to be outside the lane.
+	own map[uint32]bool
 }
 
 func newEvidence(masterPort uint16) *evidence {
 	return &evidence{masterPort: masterPort, listening: make(map[uint16]bool)}
 }
 
-// showsConnection examines one sample. own holds the inodes of the lane's sockets.
-func (e *evidence) showsConnection(sockets []socktable.Socket, own map[uint32]bool) bool {
+// showsConnection examines one sample. listed holds the inodes of the sockets that the lane's processes list.
+func (e *evidence) showsConnection(sockets []socktable.Socket, listed map[uint32]bool) bool {
+	own := make(map[uint32]bool)
+	for _, s := range sockets {
+		if listed[s.Inode] || e.own[s.Inode] {
+			own[s.Inode] = true
+		}
+	}
+	e.own = own
+
 	type ends struct{ local, remote netip.AddrPort }
 	ownEnds := make(map[ends]bool)
 	for _, s := range sockets {

@@ -96,3 +96,19 @@ func TestFingerprints_DifferOnlyWhereFilesDo(t *testing.T) {
 		t.Errorf("got %v and %v", a, b)
 	}
 }
+
+func TestEvidence_IgnoresTheConnectionOfAnExitingWorker(t *testing.T) {
+	server := netip.MustParseAddrPort("127.0.0.1:2000")
+	worker := netip.MustParseAddrPort("127.0.0.1:3000")
+	sockets := []socktable.Socket{
+		{Inode: 1, Local: server, Listening: true},
+		{Inode: 2, Local: server, Remote: worker, Established: true},
+		{Inode: 3, Local: worker, Remote: server, Established: true},
+	}
+	e := newEvidence(1000)
+	for _, listed := range []map[uint32]bool{{1: true, 2: true, 3: true}, {1: true, 2: true}, {1: true, 2: true}} {
+		if e.showsConnection(sockets, listed) {
+			t.Errorf("with the sockets %v, a connection within the lane counts as one from another member", listed)
+		}
+	}
+}
