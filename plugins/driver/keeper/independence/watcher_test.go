@@ -3,11 +3,13 @@ package independence
 import (
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"testing"
 
+	"github.com/gangd/gangd/internal/socktable"
 	"github.com/gangd/gangd/plugins/driver/keeper/taskdir"
 )
 
