@@ -140,7 +140,9 @@ func (l launcherLab) testNomadJobs(t *testing.T) {
 		requireOneModel(t, output, err, 2)
 	}
 
-	output, err := submit("torchrun --standalone worker.py && echo $NODE_RANK >model.pt")
+	// The workers stay connected for a while, as real ones do. The keeper cannot tell who owns a connection that opens
+	// and ends between two of its samples, and then gives no warning.
+	output, err := submit("HOLD=2 torchrun --standalone worker.py && echo $NODE_RANK >model.pt")
 	lines := strings.Split(strings.TrimSpace(output), "\n")
 	if err != nil || strings.Count(output, "worker 0 of 1 sees") != 2 {
 		t.Errorf("--standalone did not run alone on each member: %v\n%s", err, output)

@@ -10,3 +10,7 @@ mkdir -p /mnt/wheels project
 	python3 -m zipfile -c "${metadata%.dist-info}-py3-none-any.whl" tqdm "$metadata"
 )
 printf '%s\n' 'offline = true' 'no-index = true' 'find-links = ["/mnt/wheels"]' >project/uv.toml
+
+# The #! line of the tests' pip names a path that tenants cannot see.
+printf '#!/bin/sh\nexec python3 -m pip "$@"\n' >/mnt/tools/pip
+chmod 755 /mnt/tools/pip

@@ -1,4 +1,4 @@
-"""Installs gangd's support for launchers and bytecode, and then runs the sitecustomize module that this one hides, if there is one.
+"""Installs gangd's support for launchers and bytecode, and then runs any sitecustomize module that this one hides.
 
 Every Python process of a gang runs this file, so it must be valid in any version of Python.
 """
