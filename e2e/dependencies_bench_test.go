@@ -3,14 +3,10 @@ package e2e
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 	"testing"
 	"testing/fstest"
-	"time"
 )
 
 // BenchmarkDependencies measures later runs of a project whose package is in the node's cache. The metrics are medians
@@ -45,15 +41,8 @@ func benchmarkDependencies(b *testing.B, c *testCluster, project string) {
 		"uv-ms":    {"./uv", "run", "--python", nodesPython, "python", "-c", "import greeting; " + printTime},
 	}
 	timeToStart := func(argv []string) float64 {
-		cmd := exec.Command(filepath.Join(c.bin, "gangd"), append([]string{"run", "--"}, argv...)...)
-		cmd.Dir = project
-		cmd.Env = append(slices.Clone(c.env), "PATH="+os.Getenv("PATH"), "XDG_CACHE_HOME="+filepath.Join(filepath.Dir(project), "cache"))
-		began := time.Now()
-		out, err := cmd.Output()
-		must(b, err)
-		nanos, err := strconv.ParseInt(strings.TrimSpace(string(out)), 10, 64)
-		must(b, err)
-		return millis(time.Unix(0, nanos).Sub(began))
+		started, _ := timeRun(b, c, project, append([]string{"--"}, argv...)...)
+		return millis(started)
 	}
 	timeToStart(commands["uv-ms"]) // fills the cache
 	took := make(map[string][]float64)

@@ -32,17 +32,23 @@ func BenchmarkRun(b *testing.B) {
 	}
 }
 
+// timeRun runs `gangd run` with a program that prints the time in Unix nanoseconds. It returns the durations until
+// that time, and until the command exits.
+func timeRun(b *testing.B, c *testCluster, project string, args ...string) (started, exited time.Duration) {
+	cmd := exec.Command(filepath.Join(c.bin, "gangd"), append([]string{"run"}, args...)...)
+	cmd.Dir = project
+	cmd.Env = append(slices.Clone(c.env), "PATH="+os.Getenv("PATH"), "XDG_CACHE_HOME="+filepath.Join(filepath.Dir(project), "cache"))
+	began := time.Now()
+	out, err := cmd.Output()
+	must(b, err)
+	nanos, err := strconv.ParseInt(strings.TrimSpace(string(out)), 10, 64)
+	must(b, err)
+	return time.Unix(0, nanos).Sub(began), time.Since(began)
+}
+
 func benchmarkRun(b *testing.B, c *testCluster, project string, memoryMiB func() int) {
 	run := func() (started, exited time.Duration) {
-		cmd := exec.Command(filepath.Join(c.bin, "gangd"), "run", "-memory", fmt.Sprint(memoryMiB(), "MiB"), "--", "date", "+%s%N")
-		cmd.Dir = project
-		cmd.Env = append(slices.Clone(c.env), "PATH="+os.Getenv("PATH"), "XDG_CACHE_HOME="+filepath.Join(filepath.Dir(project), "cache"))
-		began := time.Now()
-		out, err := cmd.Output()
-		must(b, err)
-		nanos, err := strconv.ParseInt(strings.TrimSpace(string(out)), 10, 64)
-		must(b, err)
-		return time.Unix(0, nanos).Sub(began), time.Since(began)
+		return timeRun(b, c, project, "-memory", fmt.Sprint(memoryMiB(), "MiB"), "--", "date", "+%s%N")
 	}
 	run() // uploads the project
 	took := make(map[string][]float64)

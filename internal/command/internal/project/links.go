@@ -127,7 +127,7 @@ func (t *tree) follow(ctx context.Context, link file, target string) (file, erro
 	return file{}, t.listTarget(ctx, link, dir)
 }
 
-// checkTarget returns an error if a link must not be followed. A link may have come with somebody else's code, so a
+// checkTarget returns an error if a link must not be followed. A link in a cloned repository is untrusted, so a
 // target that may be private is uploaded only on request.
 func (t *tree) checkTarget(link file, target string, info os.FileInfo) error {
 	const ignore = "list the link in .gitignore (if tracked, also git rm --cached it)"

@@ -67,7 +67,7 @@ type RunDraft struct {
 	Output []taskdir.OutputDir
 	// Env holds variables for all ranks. They override the program's.
 	Env map[string]string
-	// PythonPath, if set, becomes the first entry of PYTHONPATH, whoever else sets that variable.
+	// PythonPath, if set, becomes the first entry of PYTHONPATH, even if the template, image or gang sets it.
 	PythonPath string
 	// EnterRank, if set, creates the mounts for the rank that starts next, and returns that rank's own variables.
 	EnterRank func(local int) map[string]string
