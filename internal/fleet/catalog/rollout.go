@@ -18,6 +18,10 @@ const (
 	Serving     Phase = "serving"
 )
 
+// Halted is the phase of a rollout whose candidate has proved to be broken. It can follow any other phase, and lasts
+// until an operator rolls back, promotes a version or starts a rollout.
+const Halted Phase = "halted"
+
 const (
 	maxWarmLanes = 4096
 	// prefetchQuorum is the percentage of downloads that a rollout waits for, so that a few slow
@@ -33,6 +37,10 @@ type Rollout struct {
 	Nodes int   `json:"nodes,omitempty"`
 	Warm  Lanes `json:"warm,omitzero"`
 	Phase Phase `json:"phase"`
+	// Started is when the rollout began, in Unix milliseconds. It tells the rollouts of a name apart.
+	Started int64 `json:"started_ms,omitempty"`
+	// Reason says why the rollout is Halted.
+	Reason string `json:"reason,omitempty"`
 }
 
 // Lanes describes the lanes that load a candidate before it gets requests.
