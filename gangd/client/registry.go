@@ -13,8 +13,11 @@ const (
 	CodeConverting   = "converting"    // the image is being imported; retry later
 )
 
-// RolloutServing is the phase in which a candidate receives requests.
-const RolloutServing = "serving"
+// The phases in which a rollout stays until an operator acts.
+const (
+	RolloutServing = "serving" // the candidate receives requests
+	RolloutHalted  = "halted"  // the candidate is broken, and receives no requests
+)
 
 // Registry lists the pushed models and imported images.
 type Registry struct {
@@ -81,8 +84,10 @@ type RolloutRequest struct {
 // Rollout is a rollout in progress.
 type Rollout struct {
 	RolloutRequest
-	Phase   string `json:"phase" jsonschema:"prefetching, warming or serving"`
+	Phase   string `json:"phase" jsonschema:"prefetching, warming, serving or halted"`
 	Waiting string `json:"waiting,omitempty" jsonschema:"What the rollout is waiting for"`
+	Reason  string `json:"reason,omitempty" jsonschema:"Why the rollout halted. Tenants do not see it"`
+	Started int64  `json:"started_ms,omitempty" jsonschema:"Unix milliseconds"`
 }
 
 // PrefetchRequest selects a version and the nodes that download it.

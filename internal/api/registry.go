@@ -143,6 +143,11 @@ func (a registryAPI) publish(w http.ResponseWriter, r *http.Request) error {
 func (a registryAPI) list(w http.ResponseWriter, r *http.Request) error {
 	models, err := a.models.List(r.Context())
 	models = slices.DeleteFunc(models, func(m catalog.Model) bool { return isHiddenFrom(rest.InfoOf(r).Caller, m) })
+	if rest.InfoOf(r).Caller.Role == auth.Tenant {
+		for i := range models {
+			models[i].Rollout.Reason = "" // it can quote the error of another tenant's video
+		}
+	}
 	if err == nil {
 		rest.WriteJSON(w, http.StatusOK, client.Registry{Models: append([]client.RegistryModel{}, convertAll(models, registryModelView)...), Imports: a.visibleImports(r)})
 	}

@@ -9,7 +9,7 @@ import (
 func registryModelView(m catalog.Model) client.RegistryModel {
 	out := client.RegistryModel{Name: m.Name, Current: m.Current, Previous: m.Previous, Versions: convertAll(m.Versions, modelVersionView)}
 	if r := m.Rollout; r.Active() {
-		out.Rollout = &client.Rollout{Phase: string(r.Phase), RolloutRequest: client.RolloutRequest{
+		out.Rollout = &client.Rollout{Phase: string(r.Phase), Reason: r.Reason, Started: r.Started, RolloutRequest: client.RolloutRequest{
 			Version: r.Digest, Percent: r.Percent, Nodes: r.Nodes, WarmLanes: r.Warm.Count, Template: r.Warm.Template, LaneGPUs: r.Warm.GPUs,
 		}}
 	}
