@@ -63,8 +63,9 @@ type Video struct {
 	GPUs          int               `json:"gpus" jsonschema:"Number of GPUs"`
 	GPUSeconds    float64           `json:"gpu_seconds" jsonschema:"GPU time used so far"`
 	Cost          Amount            `json:"cost" jsonschema:"Amount charged; zero for a failed video"`
-	ModelVersion  string            `json:"model_version" jsonschema:"Model that the requested name resolved to on acceptance"`
-	Weights       string            `json:"weights,omitempty" jsonschema:"NAME@VERSION in the model registry, fixed on acceptance"`
+	Version       string            `json:"version,omitempty" jsonschema:"The model and version that make the video, as NAME@VERSION, which a request can send as model. Only the name if the model has no pushed weights"`
+	ModelVersion  string            `json:"model_version" jsonschema:"Only the model's name from version"`
+	Weights       string            `json:"weights,omitempty" jsonschema:"The same version under its name in the model registry"`
 	Seed          int64             `json:"seed" jsonschema:"The requested seed, or the random one that was chosen. Negative from 2^63 on; prefer seed_string"`
 	IgnoredFields []string          `json:"ignored_fields,omitempty" jsonschema:"Unknown or unsupported request fields; only in the response to a create or remix request"`
 	Tier          string            `json:"tier" jsonschema:"Service tier"`

@@ -27,6 +27,21 @@ type videoService struct {
 	currency string
 	settings *reloader
 	blobs    *blob.Store
+	weights  leader.Pinner
+}
+
+// Limits implements videoapi.Service.
+func (v videoService) Limits(tenant string) video.Limits {
+	limits := v.settings.config().Videos.Limits
+	if own, listed := limits[tenant]; listed {
+		return own
+	}
+	return limits[""]
+}
+
+// CheckWeights implements videoapi.Service.
+func (v videoService) CheckWeights(ctx context.Context, weights string) error {
+	return v.weights.Peek(ctx, &gang.Spec{Model: weights}, "")
 }
 
 // Currency implements videoapi.Service.
@@ -36,7 +51,7 @@ func (v videoService) Currency() string { return v.currency }
 func (videoService) ImageSize(content []byte) video.Size { return moderation.UprightSize(content) }
 
 // newVideoService wires the video service to the parts of an agent.
-func newVideoService(reloader *reloader, loop *leader.Loop, pinner service.Pinner, nodes validation.Nodes, store *consul.Store, blobs *blob.Store, metrics *service.Metrics, log hclog.Logger) *videoService {
+func newVideoService(reloader *reloader, loop *leader.Loop, pinner leader.Pinner, nodes validation.Nodes, store *consul.Store, blobs *blob.Store, metrics *service.Metrics, log hclog.Logger) *videoService {
 	loaded := reloader.config()
 	cfg := loaded.Videos
 	settings := videoSettings(loaded)
@@ -50,7 +65,7 @@ func newVideoService(reloader *reloader, loop *leader.Loop, pinner service.Pinne
 	}
 	return &videoService{
 		webhookService: newWebhookService(loaded.Agent, serviceConfig, loop, store),
-		currency:       cfg.Currency, settings: reloader, blobs: blobs,
+		currency:       cfg.Currency, settings: reloader, blobs: blobs, weights: pinner,
 	}
 }
 

@@ -18,7 +18,7 @@ func init() {
 		ID: exampleID, Object: "video", Status: client.VideoInProgress, Progress: 40, CreatedAt: 1796085397, Model: "wan",
 		Prompt: "a white boat sails on the sea at sunset", Seconds: "4", Size: "1280x720",
 		Stage: client.StageRunning, ExpectedEnd: 1796085560, Step: 12, Steps: 30, Attempt: 1, GPUs: 8, GPUSeconds: 184.2, Cost: client.Amount{Amount: "0.00", Currency: "USD"},
-		ModelVersion: "wan-2.2", Tier: "interactive", Tenant: "acme", Metadata: map[string]string{"order": "4711"},
+		Version: "wan-2.2@3f9c2a71d04e", ModelVersion: "wan-2.2", Tier: "interactive", Tenant: "acme", Metadata: map[string]string{"order": "4711"},
 	}
 	id := exampleID
 	for _, example := range []any{

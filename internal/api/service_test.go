@@ -29,6 +29,8 @@ type fakeVideos struct {
 	presign     func(context.Context, gang.Artifact, string, time.Time) (string, time.Time, error)
 	wait        video.Wait // returned for every unfinished video, and for previews
 	waitCalls   int        // calls of Waits
+
+	choosingTenant string // the tenant that may name a version
 }
 
 const sealKey = gang.SealKey("0123456789abcdef")
@@ -83,6 +85,7 @@ func (s *fakeVideos) Create(_ context.Context, sub video.Submission) (video.View
 	if err != nil {
 		return video.View{}, video.Receipt{}, err
 	}
+	plan.Gang.Pins, _ = findWeights(plan.Gang.Model)
 	key := sub.Key
 	if key == "" {
 		key = fmt.Sprint(len(s.all))

@@ -226,6 +226,8 @@ func videoLimitAttributes(l *video.Limits) []attribute {
 			}},
 		{name: "spend_per_day", set: decode.Into(&l.Spend, money), def: `"0"`,
 			doc: "The maximum amount per UTC day, in the service's `currency`, with up to 6 decimals."},
+		{name: "choose_version", set: boolean(&l.ChooseVersion), def: "false",
+			doc: "Lets requests [name any pushed version](../guides/video-api.md#model-versions) of a model, as `NAME@VERSION`. Operators always can."},
 	}
 }
 

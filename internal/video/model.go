@@ -81,8 +81,12 @@ type Catalog struct {
 	Default string
 }
 
-// Find returns the model with the given name or alias. An empty name selects the default.
+// Find returns the model with the given name or alias. An empty name selects the default. The name may be followed by
+// a version of the model's weights, as in NAME@VERSION.
 func (c *Catalog) Find(name string) (*Model, error) {
+	if NamesVersion(name) {
+		return c.findVersioned(name)
+	}
 	name = cmp.Or(name, c.Default)
 	wanted := name
 	if model, ok := c.Aliases[name]; ok {
@@ -101,7 +105,7 @@ func (c *Catalog) Find(name string) (*Model, error) {
 		names = append(names, m.Name)
 	}
 	slices.Sort(names)
-	return nil, &gang.RefusedError{Field: "model", Reason: fmt.Sprintf("unknown model %q; available: %s", name, strings.Join(names, ", "))}
+	return nil, &gang.RefusedError{Field: "model", Reason: fmt.Sprintf("unknown model %.140q; available: %s", name, strings.Join(names, ", "))}
 }
 
 // Check validates the catalog, and returns all of its errors.

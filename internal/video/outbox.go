@@ -284,6 +284,7 @@ func (m *StateMachine) queueEventFor(v *entry, e *endpoint, event string) {
 	p := payload{ID: eventID(v.rec.ID, event), Object: "event", Created: m.now.Unix(), Type: event}
 	p.Data.ID = v.rec.ID
 	p.Data.Error = v.rec.Failure
+	p.Data.Version = v.rec.Plan.PinnedModel()
 	if v.rec.State.Terminal() {
 		p.Data.Outcome = v.rec.State
 	}
@@ -331,6 +332,7 @@ type payload struct {
 		ID      ID       `json:"id"`
 		Outcome State    `json:"outcome,omitempty"`
 		Error   *Failure `json:"error,omitempty"`
+		Version string   `json:"version,omitempty"`
 	} `json:"data"`
 }
 

@@ -101,6 +101,7 @@ func (c *Catalog) PlanWithout(r *Request, refused []gang.SizeRefusal) (*Plan, er
 	if err != nil {
 		return nil, err
 	}
+	p.Gang.Model = m.WeightsFor(r.Model)
 	if err := m.checkDeadline(r, p); err != nil {
 		return nil, err
 	}

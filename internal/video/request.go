@@ -24,7 +24,7 @@ const (
 
 // Request holds the parameters that a user sent for a video. It does not change once it is accepted.
 type Request struct {
-	// Model is the requested name: a model, an alias, or empty for the default.
+	// Model is the requested name: a model, an alias, NAME@VERSION, or empty for the default.
 	Model  string `json:"model,omitempty"`
 	Prompt string `json:"prompt"`
 	// Negative is the negative prompt, which describes what the video should not show.

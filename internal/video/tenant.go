@@ -14,7 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Limits holds one tenant's limits. A zero field means no limit.
+// Limits holds one tenant's limits. A zero number means no limit.
 type Limits struct {
 	// PerMinute limits the rate of new videos. It is also the burst size.
 	PerMinute int
@@ -23,6 +23,9 @@ type Limits struct {
 	// GPUSeconds and Spend are limits per UTC day.
 	GPUSeconds int64
 	Spend      Money
+	// ChooseVersion lets requests name a version of a model. It is omitted from JSON if unset, so that a configuration
+	// without it has the same digest as in release 0.5.
+	ChooseVersion bool `json:",omitempty"`
 }
 
 // Usage is a tenant's usage on one UTC day. A video and its cost count on the day on which it ended.

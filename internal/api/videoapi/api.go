@@ -44,6 +44,10 @@ type Service interface {
 	// Preview returns the wait of a video if it were created now.
 	Preview(ctx context.Context, tenant string, p *video.Plan) video.Wait
 	Catalog() *video.Catalog
+	// Limits returns a tenant's limits.
+	Limits(tenant string) video.Limits
+	// CheckWeights returns a *gang.RefusedError unless NAME@VERSION matches exactly one version in the registry.
+	CheckWeights(ctx context.Context, weights string) error
 	// ImageSize returns the upright size of an image, or the zero size if its header is invalid.
 	ImageSize(content []byte) video.Size
 	// Currency returns the currency of all amounts, such as "USD".

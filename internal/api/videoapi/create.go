@@ -33,6 +33,13 @@ func (s *API) readSubmission(r *http.Request) (sub video.Submission, ignored []s
 	if err != nil {
 		return sub, nil, err
 	}
+	var model string
+	if err := body.decode("model", &model); err != nil {
+		return sub, nil, err
+	}
+	if err := s.checkVersion(r, model); err != nil {
+		return sub, nil, err
+	}
 	sub.Request, sub.Tenant, err = body.parseRequest()
 	if err != nil {
 		return sub, nil, err

@@ -1,6 +1,8 @@
 package videoapi
 
 import (
+	"cmp"
+	"errors"
 	"maps"
 	"net/http"
 	"slices"
@@ -9,6 +11,7 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api/rest"
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/video"
 )
 
@@ -25,8 +28,12 @@ func (s *API) listModels(w http.ResponseWriter, _ *http.Request) error {
 func (s *API) getModel(w http.ResponseWriter, r *http.Request) error {
 	catalog := s.videos.Catalog()
 	found, err := catalog.Find(r.PathValue("id"))
-	if err != nil {
+	err = cmp.Or(s.checkVersion(r, r.PathValue("id")), err)
+	if _, refused := errors.AsType[*gang.RefusedError](err); refused {
 		return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNotFound, Param: "id", Message: err.Error()}
+	}
+	if err != nil {
+		return err
 	}
 	rest.WriteJSON(w, http.StatusOK, modelView(catalog, found))
 	return nil

@@ -37,6 +37,12 @@ func (s *API) remixVideo(w http.ResponseWriter, r *http.Request) error {
 	}
 	sub.Request.Seed = &original.Seed
 	sub.Request.Model = cmp.Or(original.Plan.Model, original.Request.Model)
+	if video.NamesVersion(original.Request.Model) { // a version that a rollout chose is not kept
+		sub.Request.Model = original.Plan.PinnedModel()
+	}
+	if err := s.checkVersion(r, sub.Request.Model); err != nil {
+		return videoProblem(err)
+	}
 	if m, err := s.videos.Catalog().Find(sub.Request.Model); err == nil { // planning reports an unknown model
 		if err := body.checkStrict(m); err != nil {
 			return err

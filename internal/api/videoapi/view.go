@@ -27,7 +27,7 @@ func (s *API) videoView(r *http.Request, v *video.View, w video.Wait) client.Vid
 		Model: cmp.Or(v.Request.Model, v.Plan.Model), Prompt: v.Request.Prompt, Seconds: strconv.Itoa(v.Plan.Seconds), Size: v.Plan.Size, Seed: v.Seed,
 		Stage: client.VideoStage(v.State), Step: v.Step, Steps: v.Steps, Attempt: v.Attempt, GPUs: v.Plan.GPUs, GPUSeconds: float64(v.GPUMillis) / 1000,
 		Cost: s.amount(v.Cost), ModelVersion: v.Plan.Model, Tier: v.Plan.Tier, Tenant: v.Tenant, Metadata: v.Request.Metadata,
-		Weights:    v.Plan.Gang.Pins.String(),
+		Version: v.Plan.PinnedModel(), Weights: v.Plan.Gang.Pins.String(),
 		SeedString: v.SeedString(), Frames: v.Plan.Frames, FPS: v.Plan.FPS, Inputs: v.InputValues(),
 	}
 	for _, verdict := range v.Verdicts {
