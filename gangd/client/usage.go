@@ -69,7 +69,7 @@ func (c *Client) EstimateVideo(ctx context.Context, req VideoRequest) (Estimate,
 	if err != nil {
 		return Estimate{}, err
 	}
-	return call[Estimate](ctx, c, http.MethodPost, "/v1/videos/estimate", body)
+	return postIdempotent[Estimate](ctx, c, "/v1/videos/estimate", body)
 }
 
 // Usage returns a tenant's video usage. An empty tenant means the token's own.

@@ -39,7 +39,7 @@ func (c *Client) createVideo(ctx context.Context, path string, req any, key stri
 
 // Video returns a video's status.
 func (c *Client) Video(ctx context.Context, id string) (Video, error) {
-	return call[Video](ctx, c, http.MethodGet, videoPath(id), nil)
+	return fetchIdempotent[Video](ctx, c, request{method: http.MethodGet, path: videoPath(id)})
 }
 
 // VideoFilter selects a page of videos. Every field is optional.

@@ -119,6 +119,7 @@ var layers = []layer{
 	{name: "commands", isolated: true, packages: []string{
 		"command/gangs/control", "command/gangs/download", "command/gangs/inspect", "command/gangs/logs", "command/gangs/remote", "command/gangs/run", "command/gangs/submit",
 		"command/cluster", "command/clustercheck", "command/models", "command/moderate", "command/server", "command/simulation", "command/tenants", "command/version",
+		"command/videos",
 	}, uses: []string{
 		"durations", "sockets", "tunnel", "text", "model", "queries", "scheduler", "video", "client", "base", "config", "jobspec", "replay", "api", "video service", "simulator", "agent", "dev cluster",
 		"CLI basics", "CLI terminal", "CLI program checks", "CLI views", "CLI framework", "CLI operations", "CLI gang files",

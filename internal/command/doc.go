@@ -10,6 +10,7 @@
 //	gangs/logs      logs
 //	gangs/download  download, cat
 //	gangs/remote    exec, forward
+//	videos          video
 //	cluster         nodes, pools, maintenance, quarantine
 //	clustercheck    check
 //	tenants         shares, usage, token, webhooks

@@ -18,7 +18,7 @@ type commandGroup struct {
 
 // commandGroups lists the sections of "gangd -h". It must name each command exactly once, which a test checks.
 var commandGroups = []commandGroup{
-	{"Common commands", []string{"run", "submit", "status", "logs", "cancel", "download"}},
+	{"Common commands", []string{"run", "submit", "video", "status", "logs", "cancel", "download"}},
 	{"Gang commands", []string{"exec", "forward", "wait", "cat", "rerun", "delete", "validate", "model", "webhooks"}},
 	{"Queue commands", []string{"explain", "plan", "update", "reorder", "hold", "pause", "release", "shares", "usage"}},
 	{"Cluster commands", []string{"dev", "agent", "nodes", "pools", "doctor", "check", "quarantine", "maintenance", "token"}},

@@ -29,6 +29,7 @@ import (
 	"github.com/gangd/gangd/internal/command/simulation"
 	"github.com/gangd/gangd/internal/command/tenants"
 	"github.com/gangd/gangd/internal/command/version"
+	"github.com/gangd/gangd/internal/command/videos"
 	"github.com/gangd/gangd/internal/safetext"
 )
 
@@ -77,6 +78,7 @@ func allCommands() []cmdline.Command {
 	return []cmdline.Command{
 		new(run.Command),
 		cmdline.WithClient(new(submit.Command)),
+		cmdline.WithClient(new(videos.Command)),
 		cmdline.WithClient(new(run.RerunCommand)),
 		cmdline.WithClient(new(submit.PlanCommand)),
 		new(submit.ValidateCommand),

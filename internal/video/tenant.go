@@ -157,7 +157,9 @@ func (m *StateMachine) prune() {
 // LimitError reports that a request exceeds one of its tenant's limits.
 type LimitError struct {
 	// Quota is set if a quota or budget is used up, so that retrying helps only on the next day or after an increase.
-	Quota  bool
+	Quota bool
+	// Live is set if the tenant has too many unfinished videos, so that retrying helps as soon as one has ended.
+	Live   bool
 	Reason string
 	// RetryAfter is how long to wait before retrying.
 	RetryAfter time.Duration
@@ -176,7 +178,7 @@ func (t *tenant) admit(plan *Plan, now time.Time) error {
 	gpuSeconds := float64(today.GPUMillis+t.reservedMillis) / 1000
 	switch {
 	case t.limits.Live > 0 && t.liveCount >= t.limits.Live:
-		return &LimitError{Reason: fmt.Sprintf("reached the limit of %d unfinished videos for tenant %s", t.liveCount, t.name), RetryAfter: 5 * time.Second}
+		return &LimitError{Live: true, Reason: fmt.Sprintf("reached the limit of %d unfinished videos for tenant %s", t.liveCount, t.name), RetryAfter: 5 * time.Second}
 	case t.limits.Spend > 0 && spent+plan.Cost > t.limits.Spend:
 		return &LimitError{Quota: true, RetryAfter: untilTomorrow, Reason: fmt.Sprintf("the video costs %s; the daily budget is %s for tenant %s, of which %s is spent or reserved", plan.Cost, t.limits.Spend, t.name, spent)}
 	case t.limits.GPUSeconds > 0 && gpuSeconds+plan.GPUSeconds() > float64(t.limits.GPUSeconds):

@@ -40,6 +40,8 @@ func videoProblem(err error) error {
 	case errors.As(err, &limit) && limit.Quota:
 		// No Retry-After, because retrying soon does not help.
 		return &rest.Problem{Status: http.StatusTooManyRequests, Code: client.CodeInsufficientQuota, Message: limit.Reason}
+	case errors.As(err, &limit) && limit.Live:
+		return &rest.Problem{Status: http.StatusTooManyRequests, Code: client.CodeRateLimitExceeded, Param: client.ParamLive, Message: limit.Reason, RetryAfter: int(limit.RetryAfter / time.Second)}
 	case errors.As(err, &limit):
 		return &rest.Problem{Status: http.StatusTooManyRequests, Code: client.CodeRateLimitExceeded, Message: limit.Reason, RetryAfter: max(1, int(limit.RetryAfter/time.Second))}
 	case errors.Is(err, video.ErrKeyTaken):
