@@ -42,6 +42,7 @@ func TestCoreLanes(t *testing.T) {
 		subtest{name: "names select own gangs", run: testNamesSelectOwnGangs},
 		subtest{name: "videos through the Node SDK", run: func(t *testing.T, c *testCluster) { c.testNodeSDK(t) }},
 		subtest{name: "videos through the Python SDK", run: func(t *testing.T, c *testCluster) { c.testPythonSDK(t) }},
+		subtest{name: "videos from the command line", run: testVideoCommand},
 		subtest{name: "videos are deleted everywhere", run: func(t *testing.T, c *testCluster) { c.testDeletionRemovesPrompt(t) }},
 		subtest{name: "videos are validated on the nodes", nodes: 1, run: c.decoder.testValidatedOnNodes})
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
@@ -65,6 +66,9 @@ func (b *batch) run(ctx context.Context) error {
 	stages.Go(func() error {
 		defer close(b.accepted)
 		submitErr = b.submitAll(ctx, pending)
+		if submitErr != nil && ctx.Err() == nil {
+			b.report.stopped(submitErr)
+		}
 		return nil
 	})
 	stages.Go(func() error {
@@ -72,7 +76,10 @@ func (b *batch) run(ctx context.Context) error {
 		return forEach(ctx, b.accepted, maxStreams, b.follow)
 	})
 	stages.Go(func() error { return forEach(ctx, b.completed, maxDownloads, b.download) })
-	err = stages.Wait()
+	var refresher sync.WaitGroup
+	refresher.Go(func() { b.report.refresh(ctx) })
+	err = stages.Wait() // which also ends ctx
+	refresher.Wait()
 	return cmp.Or(err, submitErr)
 }
 

@@ -2,6 +2,7 @@ package videos
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"math/big"
 	"path/filepath"
@@ -15,7 +16,8 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 )
 
-// quietInterval is how long after the last line the progress is printed, if the output is not a terminal.
+// quietInterval is the least time between the last line and a progress line, if the output is not a terminal. In a long
+// run, the interval is a tenth of the time so far.
 const quietInterval = 10 * time.Second
 
 // reporter records the state of the jobs, and prints a line for each result. On a terminal, it keeps a progress line
@@ -112,6 +114,30 @@ func (r *reporter) limited(refusal *client.Error) {
 	}
 	r.printLimit(kind, refusal.Message)
 	r.printProgress()
+}
+
+// stopped reports that no more videos are submitted, if the command goes on to wait for some.
+func (r *reporter) stopped(cause error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.counts.submitted > 0 {
+		r.printEvent("stopped", fmt.Sprintf("submitting, with %s left: %v", display.Count(r.countNotSubmitted(), "prompt"), cause))
+	}
+}
+
+// refresh keeps the progress up to date between events, until ctx ends.
+func (r *reporter) refresh(ctx context.Context) {
+	ticks := time.Tick(r.t.RedrawInterval) // nil if redrawing is disabled
+	for {
+		select {
+		case <-ticks:
+			r.mu.Lock()
+			r.printProgress()
+			r.mu.Unlock()
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 // progress records an update of a job's video.
@@ -233,10 +259,11 @@ func (r *reporter) println(line string) {
 
 // printProgress redraws the progress line. Off a terminal, it prints that line if nothing was printed for a while.
 func (r *reporter) printProgress() {
-	if !r.t.Live && r.t.Now().Sub(r.lastLineAt) < quietInterval {
+	now := r.t.Now()
+	if !r.t.Live && now.Sub(r.lastLineAt) < max(quietInterval, now.Sub(r.started)/10) {
 		return
 	}
-	text := "    " + progressText(len(r.jobs), r.counts, r.followed, r.t.Now())
+	text := "    " + progressText(len(r.jobs), r.counts, r.followed, now)
 	if text == r.lastProgress {
 		return
 	}
