@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"github.com/gangd/gangd/internal/command/internal/cmdline"
+	"github.com/gangd/gangd/internal/command/internal/display"
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 	"github.com/gangd/gangd/internal/textfile"
 )
@@ -78,7 +79,7 @@ func parsePrompts(name string, src []byte) ([]prompt, error) {
 	for line := range strings.Lines(string(textfile.Normalize(src))) {
 		number++
 		if textfile.IndexInvalid([]byte(line)) >= 0 {
-			return nil, fmt.Errorf("%s:%d: the line is not UTF-8 text: save the file as plain text in UTF-8", name, number)
+			return nil, fmt.Errorf("%s:%d: the line is not UTF-8, or has a NUL byte: save the file as plain text in UTF-8", name, number)
 		}
 		if text := trimPrompt(line); text != "" {
 			prompts = append(prompts, prompt{text: text, line: number})
@@ -90,10 +91,10 @@ func parsePrompts(name string, src []byte) ([]prompt, error) {
 	return prompts, nil
 }
 
-// trimPrompt removes the spaces and control characters around a prompt. That includes the zero-width space, and the
-// byte-order mark of a file that was appended to another.
+// trimPrompt removes a prompt's color codes, as from grep, and the spaces and control characters around it. Those
+// include the zero-width space, and the byte-order mark of a file that was appended to another.
 func trimPrompt(text string) string {
-	return strings.TrimFunc(text, func(r rune) bool {
+	return strings.TrimFunc(display.StripColors(text), func(r rune) bool {
 		return unicode.IsSpace(r) || unicode.IsControl(r) || r == '\u200b' || r == '\ufeff'
 	})
 }

@@ -18,12 +18,15 @@ func HangingIndent(message string) string {
 // colorSequences matches the escape sequences, such as colors, that runners print when they expect a terminal.
 var colorSequences = regexp.MustCompile(`\x1b\[[0-9;]*[A-Za-z]`)
 
+// StripColors removes the escape sequences with which programs color their output.
+func StripColors(s string) string { return colorSequences.ReplaceAllString(s, "") }
+
 // Clean turns untrusted text into a single line, so that it cannot be mistaken for another row or message.
 func Clean(s string) string { return safetext.Line(CleanLines(s)) }
 
 // CleanLines removes colors and carriage returns, and escapes other control characters except newlines.
 func CleanLines(s string) string {
-	return safetext.Escape(strings.ReplaceAll(colorSequences.ReplaceAllString(s, ""), "\r", ""))
+	return safetext.Escape(strings.ReplaceAll(StripColors(s), "\r", ""))
 }
 
 // Ellipsis truncates s to width runes, and marks the cut with "...". A width of 0 means no limit.
