@@ -41,7 +41,7 @@ func TestOutput_JSONHasEveryPromptInOrder(t *testing.T) {
 		var printed results
 		must(t, json.Unmarshal([]byte(got.out), &printed))
 		refused, boat := printed.Videos[0], printed.Videos[1]
-		if refused.State != "failed" || refused.Error.Code != "invalid_value" || boat.State != "saved" || boat.Line != 3 || boat.Video.Weights != "clip@v1" {
+		if refused.State != "failed" || refused.Error.Code != "invalid_value" || boat.State != "saved" || boat.Line != 3 || boat.Video.Version != "clip@v1" {
 			t.Errorf("got %s", got.out)
 		}
 		if content, err := os.ReadFile(boat.File); string(content) != "video_0: A boat!" {

@@ -230,7 +230,7 @@ func (api *fakeAPI) accept(v *fakeVideo) {
 	v.end = v.start.Add(renderTime)
 	api.freeAt[lane] = v.end
 	v.ID = fmt.Sprint("video_", len(api.videos))
-	v.Weights = api.version
+	v.Version = api.version
 	v.SeedString = "7"
 	v.CreatedAt = now.Unix()
 	v.ExpectedStart = v.start.Unix()

@@ -1,7 +1,6 @@
 package videos
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math/big"
@@ -175,7 +174,7 @@ func (r *reporter) failed(j *job, failure cmdline.ErrorReport) {
 		text = fmt.Sprintf("line %d, %s", j.line, text)
 	}
 	if j.video != nil {
-		text += fmt.Sprintf(" (%s, %s)", versionOf(j.video), j.video.ID)
+		text += fmt.Sprintf(" (%s, %s)", j.video.Version, j.video.ID)
 	}
 	r.printEvent("failed", text+": "+failure.Message)
 	r.printProgress()
@@ -224,7 +223,7 @@ func (r *reporter) countNotSubmitted() int {
 
 // printVideo prints a saved video's file, version, seed, ignored fields and warnings.
 func (r *reporter) printVideo(label string, j *job) {
-	details := fmt.Sprintf("%s, seed %s", versionOf(j.video), j.video.SeedString)
+	details := fmt.Sprintf("%s, seed %s", j.video.Version, j.video.SeedString)
 	if len(j.video.IgnoredFields) > 0 {
 		details += "; ignored: " + strings.Join(j.video.IgnoredFields, ", ")
 	}
@@ -233,9 +232,6 @@ func (r *reporter) printVideo(label string, j *job) {
 		r.printEvent("warning", j.path+": "+warning.Message)
 	}
 }
-
-// versionOf returns the version of a video's weights, or its model if the weights are not in the registry.
-func versionOf(video *client.Video) string { return cmp.Or(video.Weights, video.ModelVersion) }
 
 // printLimit prints why requests wait, once for each kind of limit.
 func (r *reporter) printLimit(kind, message string) {
