@@ -17,7 +17,7 @@ type VideoRequest struct {
 	Model          string          `json:"model,omitempty" jsonschema:"Model name or alias from /v1/models, or NAME@VERSION for operators and tenants with choose_version. If omitted, the default model is used"`
 	Seconds        Seconds         `json:"seconds,omitempty" jsonschema:"Duration in seconds, such as 4 or 4s; must be supported by the model. Alias: duration"`
 	Size           string          `json:"size,omitempty" jsonschema:"Resolution, such as 1280x720, 1280*720, auto, or 720p if the model has one size of that height; must be supported by the model. Alias: width and height"`
-	InputReference *ImageReference `json:"input_reference,omitempty" jsonschema:"First frame: a file, an object, or a data URL or base64 string. Without size and aspect_ratio, it selects the size of the nearest shape. Aliases: image, image_url"`
+	InputReference *ImageReference `json:"input_reference,omitempty" jsonschema:"First frame: a file, an object, or a data URL or base64 string. Without size and aspect_ratio, it selects the size of the nearest shape. Aliases: image, image_url, image_reference, input_references, reference_url"`
 
 	Tier            string            `json:"tier,omitempty" jsonschema:"Service tier, which sets priority and price; must be supported by the model"`
 	Seed            *int64            `json:"seed,omitempty" jsonschema:"Signed or unsigned 64-bit integer, also as a string. The same request and seed produce the same video. If omitted or -1, it is random. The runner receives it modulo 2^64"`

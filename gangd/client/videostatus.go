@@ -67,7 +67,7 @@ type Video struct {
 	ModelVersion  string            `json:"model_version" jsonschema:"Only the model's name from version"`
 	Weights       string            `json:"weights,omitempty" jsonschema:"The same version under its name in the model registry"`
 	Seed          int64             `json:"seed" jsonschema:"The requested seed, or the random one that was chosen. Negative from 2^63 on; prefer seed_string"`
-	IgnoredFields []string          `json:"ignored_fields,omitempty" jsonschema:"Unknown or unsupported request fields; only in the response to a create or remix request"`
+	IgnoredFields []string          `json:"ignored_fields,omitempty" jsonschema:"Request fields that have no effect, because the model does not accept them. A remix also lists those of its original. A list of over 1 KiB ends with ..."`
 	Tier          string            `json:"tier" jsonschema:"Service tier"`
 	Tenant        string            `json:"tenant" jsonschema:"Tenant name"`
 	Gang          string            `json:"gang,omitempty" jsonschema:"ID of the gang that generates the video"`

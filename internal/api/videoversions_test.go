@@ -122,8 +122,12 @@ func TestCreateVideo_HidesVersionsFromOtherTenants(t *testing.T) {
 	if remix, _ := send[client.Video](t, s, "POST", remixPath, `{"prompt": "a raft"}`); remix.Version != "wan-2.2@b18400000000" {
 		t.Errorf("the remix has version %q, want the original's", remix.Version)
 	}
+	if remix, _ := postLenient[client.Video](t, s, remixPath, requestFor("wan@cccc1")); remix.Version != "wan-2.2@cccc11111111" || remix.IgnoredFields != nil {
+		t.Errorf("the remix has version %q and ignores %v, want the version that it named", remix.Version, remix.IgnoredFields)
+	}
 
 	s.choosingTenant = "other"
+	s.setState(t, s.ourVideo, video.Succeeded, nil)
 	messages := make(map[string]bool)
 	refused := func(method, path, body string, headers ...string) {
 		t.Helper()
@@ -138,8 +142,9 @@ func TestCreateVideo_HidesVersionsFromOtherTenants(t *testing.T) {
 	refused("POST", "/v1/videos", `{"prompt": "a boat", "model": "wan@b184", "tenant": "other"}`)
 	for _, model := range []string{"wan@b184", "wan@aaaa", "wan@dead", "wan@cccc", "tuned@b184", "plain@b184", "sora@b184", "wan@"} {
 		refused("GET", "/v1/models/"+model, "")
-		for _, path := range []string{"/v1/videos", "/v1/videos/estimate"} {
+		for _, path := range []string{"/v1/videos", "/v1/videos/estimate", "/v1/videos/" + string(s.ourVideo) + "/remix"} {
 			refused("POST", path, requestFor(model))
+			refused("POST", path, formOf(map[string]string{"prompt": "a boat", "extra_body[model]": model}))
 			refused("POST", path, formOf(map[string]string{"prompt": "a boat", "MODEL": model, "size": "1x1"}))
 		}
 	}

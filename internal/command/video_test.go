@@ -30,7 +30,8 @@ func testVideos() (map[string]client.Video, []ganginfo.Status) {
 	videos := make(map[string]client.Video)
 	for name, v := range map[string]client.Video{
 		"queued": {Status: client.VideoQueued, Stage: client.StageQueued, Reason: "the tenant has 4 active videos", QueuePosition: 7,
-			ExpectedStart: commandtest.Now.Unix() + 840, DeadlineAt: commandtest.Now.Unix() + 600, DeadlineAtRisk: true},
+			ExpectedStart: commandtest.Now.Unix() + 840, DeadlineAt: commandtest.Now.Unix() + 600, DeadlineAtRisk: true,
+			Version: "wan-2.2@3f9c2a71d04e", IgnoredFields: []string{"flow_shift", "n"}},
 		"running": {Status: client.VideoInProgress, Stage: client.StageRunning},
 		"done":    {Status: client.VideoCompleted, Stage: client.StageSucceeded},
 		"failed":  {Status: client.VideoFailed, Stage: client.StageFailed, Error: &client.VideoError{Code: "generation_failed", Message: "the model failed"}},

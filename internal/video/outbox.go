@@ -285,6 +285,7 @@ func (m *StateMachine) queueEventFor(v *entry, e *endpoint, event string) {
 	p.Data.ID = v.rec.ID
 	p.Data.Error = v.rec.Failure
 	p.Data.Version = v.rec.Plan.PinnedModel()
+	p.Data.Ignored = v.rec.Request.Ignored
 	if v.rec.State.Terminal() {
 		p.Data.Outcome = v.rec.State
 	}
@@ -333,6 +334,7 @@ type payload struct {
 		Outcome State    `json:"outcome,omitempty"`
 		Error   *Failure `json:"error,omitempty"`
 		Version string   `json:"version,omitempty"`
+		Ignored []string `json:"ignored_fields,omitempty"`
 	} `json:"data"`
 }
 

@@ -55,6 +55,8 @@ type Request struct {
 	Inputs map[string]json.RawMessage `json:"inputs,omitempty"`
 	Texts  map[string]string          `json:"texts,omitempty"`
 	Images map[string]gang.Artifact   `json:"images,omitempty"`
+	// Ignored names the fields that were sent, but have no effect. MergeIgnored limits it, and it is not part of Sum.
+	Ignored []string `json:"ignored,omitempty"`
 	// ImageSize is the upright size of Image, if known. Only planning uses it, and it is not part of Sum.
 	ImageSize Size `json:"-"`
 }
@@ -64,7 +66,9 @@ const maxDeadlineSeconds = 31 * 24 * 3600
 
 // Sum returns a digest of the request and its tenant. Retries of a request have the same digest.
 func (r *Request) Sum(tenant string) string {
-	b, err := json.Marshal(r)
+	effective := *r
+	effective.Ignored = nil
+	b, err := json.Marshal(&effective)
 	if err != nil {
 		panic(fmt.Sprintf("encode a request: %v", err)) // every field is encodable
 	}

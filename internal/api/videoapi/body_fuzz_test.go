@@ -19,6 +19,8 @@ func FuzzVideoBody(f *testing.F) {
 		"--b\r\nContent-Disposition: form-data; name=\"image\"; filename=\"a\"\r\n\r\n\x89PNG\r\n\x1a\n\r\n--b--\r\n",
 		"--b\r\nContent-Disposition: form-data; name=\"metadata[a]\"\r\n\r\nb\r\n--b--\r\n",
 		`{"aspect_ratio": "16:9", "fps": 16, "num_frames": "80", "my_number": 1.5, "my_text": "a", "my_image": "iVBORw0KGgo=", "model": "ltx"}`,
+		`{"prompt": "a", "seed": 1, "extra_body": "{\"extra_params\": {\"seed\": 1.0, \"fps\": 16}}", "style": [{"a": 1}], "extra_args.size": null}`,
+		"--b\r\nContent-Disposition: form-data; name=\"extra_body[extra_params][seed]\"\r\n\r\n7\r\n--b--\r\n",
 	} {
 		f.Add([]byte(seed))
 	}

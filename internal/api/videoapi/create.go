@@ -26,27 +26,27 @@ const (
 	maxLargeUploads, maxLargeUploadsPerToken = 24, 8
 )
 
-// readSubmission parses a request for a video, and lists its unknown fields.
-func (s *API) readSubmission(r *http.Request) (sub video.Submission, ignored []string, err error) {
+// readSubmission parses a request for a video.
+func (s *API) readSubmission(r *http.Request) (sub video.Submission, err error) {
 	body := newVideoBody(s.videos.Catalog())
 	sub, err = s.readVideoBody(r, body)
 	if err != nil {
-		return sub, nil, err
+		return sub, err
 	}
 	var model string
 	if err := body.decode("model", &model); err != nil {
-		return sub, nil, err
+		return sub, err
 	}
 	if err := s.checkVersion(r, model); err != nil {
-		return sub, nil, err
+		return sub, err
 	}
 	sub.Request, sub.Tenant, err = body.parseRequest()
 	if err != nil {
-		return sub, nil, err
+		return sub, err
 	}
 	if url := sub.Request.Webhook; url != "" {
 		if err := s.videos.CheckURL(url); err != nil {
-			return sub, nil, rest.Invalid("webhook_url", "%v", err)
+			return sub, rest.Invalid("webhook_url", "%v", err)
 		}
 	}
 	first := body.images[firstFrameField]
@@ -58,7 +58,7 @@ func (s *API) readSubmission(r *http.Request) (sub video.Submission, ignored []s
 		sub.Request.ImageSize = s.videos.ImageSize(sub.Image)
 	}
 	sub.Tenant, err = tenantOf(r, sub.Tenant)
-	return sub, body.ignored, err
+	return sub, err
 }
 
 // readVideoBody decodes a JSON or multipart body, and returns a submission with the idempotency key and retry flag

@@ -5,8 +5,6 @@ import (
 	"cmp"
 	"encoding/base64"
 	"encoding/json"
-	"io"
-	"mime/multipart"
 	"net/http"
 	"slices"
 	"strings"
@@ -20,62 +18,72 @@ const firstFrameField = "input_reference"
 // imageFields lists the accepted names of the first frame's field: OpenAI's, and those of other video APIs.
 var imageFields = []string{firstFrameField, "image", "image_url"}
 
-// readPart reads a form field that may be an image. It reads one byte more than the limit, so that the caller can
-// detect an oversized image.
-func readPart(name, key string, part *multipart.Part) (rawField, error) {
-	isFile := part.FileName() != ""
-	limit := int64(MaxBodyBytes)
-	if isFile {
-		limit = maxImageBytes
-	}
-	content, err := io.ReadAll(io.LimitReader(part, limit+1))
-	return rawField{name: name, key: key, content: content, isForm: true, isFile: isFile}, bodyProblem(err)
-}
+// otherImageFields are further names of the first frame, from SGLang and vLLM-Omni. Unlike imageFields, a model may use
+// them for inputs of its own.
+var otherImageFields = []string{"image_reference", "input_references", "reference_url"}
 
-func (b *videoBody) addImage(f rawField) error {
+// addImage uses a field as the image of an input, unless the field is empty.
+func (b *videoBody) addImage(f rawField, input string) error {
+	name := f.name()
+	_, key := f.split()
+	content := f.content
+	if !f.isFile {
+		if key == "detail" || key == "type" { // hints that accompany a URL in OpenAI's other APIs
+			return nil
+		}
+		var err error
+		content, err = decodeImage(f, input)
+		if err != nil || content == nil {
+			return err
+		}
+	}
+	existing, repeated := b.images[input]
 	switch {
-	case f.isFile:
-		return b.setImage(f.name, f.content)
-	case f.key == "detail" || f.key == "type": // hints that accompany a URL in OpenAI's other APIs
-		return nil
-	case json.Valid(f.content):
-		return b.addImageJSON(f.name, f.content)
+	case len(content) > maxImageBytes:
+		return rest.Invalid(name, "the image exceeds %d MiB", maxImageBytes>>20)
+	case imageType(content) == "":
+		return rest.Invalid(name, "the image must be JPEG, PNG, WebP, AVIF or HEIC")
+	case !repeated || bytes.Equal(existing.Content, content):
+	case b.imageSources[input] == f.path():
+		return rest.Invalid(input, "%s takes one image", name)
+	default:
+		return rest.Invalid(input, "%s and %s hold different images: send one, in %s", b.imageSources[input], f.path(), input)
 	}
-	return b.addImageURL(f.name, string(f.content))
+	b.images[input] = video.Upload{Content: content, ContentType: imageType(content)}
+	b.imageSources[input] = f.path()
+	return nil
 }
 
-// imageInput returns the name under which the image of a field is kept.
-func imageInput(field string) string {
-	if slices.Contains(imageFields, field) {
-		return firstFrameField
+// imageURL returns the URL in a form's text, a JSON string or a JSON object. ok is false for any other value.
+func imageURL(value []byte) (url string, ok bool) {
+	if !json.Valid(value) {
+		return string(value), true
 	}
-	return field
-}
-
-// addImageJSON reads a URL, or an object that contains one.
-func (b *videoBody) addImageJSON(name string, value json.RawMessage) error {
+	if json.Unmarshal(value, &url) == nil {
+		return url, true
+	}
 	var object struct {
 		ImageURL string `json:"image_url"`
 		URL      string `json:"url"`
 	}
-	if json.Unmarshal(value, &object.URL) == nil {
-		return b.addImageURL(name, object.URL)
-	}
-	if json.Unmarshal(value, &object) != nil || cmp.Or(object.ImageURL, object.URL) == "" {
-		return unsupportedImageSource(name)
-	}
-	return b.addImageURL(name, cmp.Or(object.ImageURL, object.URL))
+	err := json.Unmarshal(value, &object)
+	url = cmp.Or(object.ImageURL, object.URL)
+	return url, err == nil && url != ""
 }
 
 // toStandardBase64 converts base64 from the URL-safe alphabet to the standard one.
 var toStandardBase64 = strings.NewReplacer("-", "+", "_", "/")
 
-// addImageURL decodes a data URL or bare base64. Remote URLs are never fetched: they could point
-// into the cluster.
-func (b *videoBody) addImageURL(name, url string) error {
+// decodeImage decodes a data URL or bare base64, and returns nil for an empty field. Remote URLs are never fetched: they
+// could point into the cluster.
+func decodeImage(f rawField, input string) ([]byte, error) {
+	url, ok := imageURL(f.content)
+	if !ok {
+		return nil, unsupportedImageSource(f.name(), input)
+	}
 	url = strings.TrimSpace(url)
 	if url == "" {
-		return nil
+		return nil, nil
 	}
 	head, encoded, _ := strings.Cut(url, ",")
 	isDataURL := strings.HasPrefix(head, "data:") && strings.HasSuffix(head, ";base64")
@@ -85,36 +93,15 @@ func (b *videoBody) addImageURL(name, url string) error {
 	content, err := base64.RawStdEncoding.DecodeString(toStandardBase64.Replace(strings.TrimRight(encoded, "=")))
 	switch {
 	case !isDataURL && (err != nil || imageType(content) == ""):
-		return unsupportedImageSource(name)
+		return nil, unsupportedImageSource(f.name(), input)
 	case err != nil:
-		return rest.Invalid(name, "the data URL is not valid base64: %v", err)
+		return nil, rest.Invalid(f.name(), "the data URL is not valid base64: %v", err)
 	}
-	return b.setImage(name, content)
+	return content, nil
 }
 
-func unsupportedImageSource(name string) error {
-	return rest.Invalid(name, `send the image in %s, as a file upload or {"image_url": "data:image/png;base64,..."}; remote URLs, paths and file IDs are not supported`, imageInput(name))
-}
-
-func (b *videoBody) setImage(name string, content []byte) error {
-	input := imageInput(name)
-	existing, repeated := b.images[input]
-	switch {
-	case len(content) > maxImageBytes:
-		return rest.Invalid(name, "the image exceeds %d MiB", maxImageBytes>>20)
-	case imageType(content) == "":
-		return rest.Invalid(name, "the image must be JPEG, PNG, WebP, AVIF or HEIC")
-	case !repeated || bytes.Equal(existing.Content, content):
-	case input != firstFrameField:
-		return rest.Invalid(name, "%s takes one image", name)
-	default:
-		return rest.Invalid("input_reference", "%s and %s hold different images: send one, in input_reference", b.imageField, name)
-	}
-	b.images[input] = video.Upload{Content: content, ContentType: imageType(content)}
-	if input == firstFrameField {
-		b.imageField = name
-	}
-	return nil
+func unsupportedImageSource(name, input string) error {
+	return rest.Invalid(name, `send the image in %s, as a file upload or {"image_url": "data:image/png;base64,..."}; remote URLs, paths and file IDs are not supported`, input)
 }
 
 // imageType detects a supported format from the content, because clients mislabel files. It

@@ -1,44 +1,16 @@
 package videoapi
 
 import (
-	"bytes"
-	"encoding/json"
 	"slices"
 	"strings"
 
-	"github.com/gangd/gangd/internal/api/rest"
-	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/video"
 )
 
 // formatFields select among a model's sizes and lengths.
 var formatFields = []string{"aspect_ratio", "fps", "num_frames"}
 
-// rawField is a field as it was sent.
-type rawField struct {
-	name string
-	// key is the part of a form field's name in brackets.
-	key            string
-	content        []byte
-	isForm, isFile bool
-}
-
-// jsonValue returns the value of a field that is not an image.
-func (f rawField) jsonValue() (json.RawMessage, error) {
-	if !f.isForm {
-		return f.content, checkText(f.name, f.content, maxJSONFieldBytes)
-	}
-	if f.key != "" {
-		return nil, rest.Invalid(f.name, "%s must be a single value", f.name)
-	}
-	if err := checkText(f.name, f.content, maxFormFieldBytes); err != nil {
-		return nil, err
-	}
-	return gang.Encode(string(bytes.TrimPrefix(f.content, []byte(byteOrderMark)))), nil
-}
-
-// dependsOnModel reports whether a field must be deferred until the model is known. The model may be the last field
-// of the body.
+// dependsOnModel reports whether any model gives a field a meaning of its own.
 func (b *videoBody) dependsOnModel(name string) bool {
 	if b.catalog == nil {
 		return false
@@ -48,67 +20,80 @@ func (b *videoBody) dependsOnModel(name string) bool {
 			return true
 		}
 	}
-	return slices.Contains(formatFields, name)
+	return slices.Contains(formatFields, name) || slices.Contains(otherImageFields, name)
 }
 
-// markUsed removes a field from the list of ignored fields.
+// unusedNamed returns the unused fields that have this name.
+func (b *videoBody) unusedNamed(name string) []rawField {
+	return slices.DeleteFunc(slices.Clone(b.unused), func(f rawField) bool { return f.name() != name })
+}
+
+// markUsed removes the fields that have this name from the unused fields.
 func (b *videoBody) markUsed(name string) {
-	b.ignored = slices.DeleteFunc(b.ignored, func(sent string) bool { return strings.ToLower(sent) == name })
+	b.unused = slices.DeleteFunc(b.unused, func(f rawField) bool { return f.name() == name })
 }
 
-// readModelFields interprets the fields that depend on the model. The other fields of r must be set.
+// readModelFields interprets the fields that depend on the model, and lists the remaining ones in r.Ignored. The other
+// fields of r must be set.
 func (b *videoBody) readModelFields(r *video.Request) error {
 	m, err := b.catalog.Find(r.Model)
 	if err != nil {
 		return nil // planning reports an unknown model
 	}
-	lastByName := make(map[string]rawField)
-	for _, f := range b.deferred {
-		lastByName[f.name] = f
-		if in := m.Input(f.name); in != nil && in.Type == video.InputImage {
-			if err := b.addImage(f); err != nil {
-				return err
-			}
-		}
-	}
 	for _, name := range formatFields {
-		f, sent := lastByName[name]
-		if !sent {
-			continue
-		}
-		updated := *r
-		switch err := b.setFormat(&updated, f); {
-		case err == nil && (m.DeclaresInputs() || m.Offers(&updated)):
-			*r = updated
-			b.markUsed(name)
-		case m.DeclaresInputs():
+		if err := b.readFormat(r, m, name); err != nil {
 			return err
 		}
 	}
 	for i := range m.Inputs {
-		in := &m.Inputs[i]
-		b.markUsed(in.Name)
-		if f, sent := lastByName[in.Name]; sent && in.Type != video.InputImage {
-			if err := setInput(r, in, f); err != nil {
-				return err
-			}
+		if err := b.readInput(r, &m.Inputs[i]); err != nil {
+			return err
 		}
 	}
-	return b.checkStrict(m)
+	for _, name := range otherImageFields {
+		if err := b.readImages(name, firstFrameField); err != nil {
+			return err
+		}
+	}
+	r.Ignored, err = b.ignoreUnused(m)
+	return err
 }
 
-func (b *videoBody) setFormat(r *video.Request, f rawField) (err error) {
-	b.values[f.name], err = f.jsonValue()
+// readFormat reads one of formatFields. A model that declares no inputs leaves a top-level value unused if it does not
+// offer that value. In any other case, planning refuses such a value.
+func (b *videoBody) readFormat(r *video.Request, m *video.Model, name string) error {
+	fields := b.unusedNamed(name)
+	if len(fields) == 0 {
+		return nil
+	}
+	f, err := chooseField(fields)
 	if err != nil {
 		return err
 	}
-	switch f.name {
-	case "fps":
-		return b.readCount(f.name, &r.FPS, "fps")
-	case "num_frames":
-		return b.readCount(f.name, &r.Frames)
+	updated := *r
+	err = b.setFormat(&updated, f)
+	mayIgnore := !m.DeclaresInputs() && len(f.groups) == 0
+	if mayIgnore && (err != nil || !m.Offers(&updated)) {
+		return nil
 	}
-	err = b.decode(f.name, &r.AspectRatio)
+	*r = updated
+	b.markUsed(name)
+	return err
+}
+
+func (b *videoBody) setFormat(r *video.Request, f rawField) (err error) {
+	name := f.name()
+	b.values[name], err = f.jsonValue()
+	if err != nil {
+		return err
+	}
+	switch name {
+	case "fps":
+		return b.readCount(name, &r.FPS, "fps")
+	case "num_frames":
+		return b.readCount(name, &r.Frames)
+	}
+	err = b.decode(name, &r.AspectRatio)
 	r.AspectRatio = strings.ToLower(strings.TrimSpace(r.AspectRatio))
 	if r.AspectRatio == "auto" {
 		r.AspectRatio = ""
@@ -116,28 +101,34 @@ func (b *videoBody) setFormat(r *video.Request, f rawField) (err error) {
 	return err
 }
 
-func setInput(r *video.Request, in *video.ModelInput, f rawField) error {
+// readInput reads the value of one of the model's inputs, if it was sent.
+func (b *videoBody) readInput(r *video.Request, in *video.ModelInput) error {
+	if in.Type == video.InputImage {
+		return b.readImages(in.Name, in.Name)
+	}
+	fields := b.unusedNamed(in.Name)
+	if len(fields) == 0 {
+		return nil
+	}
+	b.markUsed(in.Name)
+	f, err := chooseField(fields)
+	if err != nil {
+		return err
+	}
 	value, err := f.jsonValue()
 	if err != nil {
 		return err
 	}
-	if err := r.SetInput(in, value); err != nil {
-		return videoProblem(err)
-	}
-	return nil
+	return videoProblem(r.SetInput(in, value))
 }
 
-// checkStrict refuses the first ignored field if the model is strict.
-func (b *videoBody) checkStrict(m *video.Model) error {
-	switch {
-	case !m.Strict || len(b.ignored) == 0:
-		return nil
-	case b.catalog == nil:
-		return rest.Invalid(b.ignored[0], "unknown field %q: a remix takes only a prompt", b.ignored[0])
+// readImages uses the unused fields that have this name as the image of an input.
+func (b *videoBody) readImages(name, input string) error {
+	for _, f := range b.unusedNamed(name) {
+		if err := b.addImage(f, input); err != nil {
+			return err
+		}
 	}
-	names := slices.Clone(formatFields)
-	for _, in := range m.Inputs {
-		names = append(names, in.Name)
-	}
-	return rest.Invalid(b.ignored[0], "unknown field %q: besides the standard fields, %s takes %s", b.ignored[0], m.Name, strings.Join(names, ", "))
+	b.markUsed(name)
+	return nil
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/video"
 )
 
-// remixVideo creates a video that differs from a completed one only in its prompt.
+// remixVideo creates a video that differs from a completed one only in its prompt, and perhaps its version.
 func (s *API) remixVideo(w http.ResponseWriter, r *http.Request) error {
 	original, err := s.requestedVideo(r)
 	if err != nil {
@@ -36,23 +36,44 @@ func (s *API) remixVideo(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	sub.Request.Seed = &original.Seed
-	sub.Request.Model = cmp.Or(original.Plan.Model, original.Request.Model)
-	if video.NamesVersion(original.Request.Model) { // a version that a rollout chose is not kept
-		sub.Request.Model = original.Plan.PinnedModel()
+	sub.Request.Model, err = body.remixModel(&original.Record)
+	if err != nil {
+		return err
 	}
 	if err := s.checkVersion(r, sub.Request.Model); err != nil {
 		return videoProblem(err)
 	}
 	if m, err := s.videos.Catalog().Find(sub.Request.Model); err == nil { // planning reports an unknown model
-		if err := body.checkStrict(m); err != nil {
+		ignored, err := body.ignoreUnused(m)
+		if err != nil {
 			return err
 		}
+		sub.Request.Ignored = video.MergeIgnored(original.Request.Ignored, ignored)
 		m.KeepResolved(&sub.Request, &original.Plan)
 	}
 	if err := s.loadImages(r, &original, &sub); err != nil {
 		return err
 	}
-	return s.create(w, r, sub, body.ignored)
+	return s.create(w, r, sub)
+}
+
+// remixModel returns the model of a remix. It has a version only if the remix or the original named one, so a remix
+// does not keep a version that a rollout chose. A model field without a version stays unused.
+func (b *videoBody) remixModel(original *video.Record) (string, error) {
+	if fields := b.unusedNamed("model"); len(fields) > 0 {
+		f, err := chooseField(fields)
+		if err != nil {
+			return "", err
+		}
+		if requested := string(f.unquoted()); video.NamesVersion(requested) {
+			b.markUsed("model")
+			return requested, nil
+		}
+	}
+	if video.NamesVersion(original.Request.Model) {
+		return original.Plan.PinnedModel(), nil
+	}
+	return cmp.Or(original.Plan.Model, original.Request.Model), nil
 }
 
 // loadImages reads a video's images into a new request, which stores its own copies.

@@ -55,14 +55,14 @@ func videoProblem(err error) error {
 }
 
 func (s *API) createVideo(w http.ResponseWriter, r *http.Request) error {
-	sub, ignored, err := s.readSubmission(r)
+	sub, err := s.readSubmission(r)
 	if err != nil {
 		return videoProblem(err)
 	}
-	return s.create(w, r, sub, ignored)
+	return s.create(w, r, sub)
 }
 
-func (s *API) create(w http.ResponseWriter, r *http.Request, sub video.Submission, ignored []string) error {
+func (s *API) create(w http.ResponseWriter, r *http.Request, sub video.Submission) error {
 	sub.Owner = rest.OwnerOf(r)
 	v, receipt, err := s.videos.Create(r.Context(), sub)
 	if err != nil {
@@ -79,7 +79,7 @@ func (s *API) create(w http.ResponseWriter, r *http.Request, sub video.Submissio
 	rest.InfoOf(r).ChangedIDs = append(rest.InfoOf(r).ChangedIDs, string(v.ID))
 	w.Header().Set("Location", "/v1/videos/"+string(v.ID))
 	view := s.videoView(r, &v, s.waitOf(r, &v))
-	view.IgnoredFields = ignored
+	view.IgnoredFields = video.MergeIgnored(view.IgnoredFields, sub.Request.Ignored) // a replay may have others
 	writeVideo(w, http.StatusOK, view)
 	return nil
 }
@@ -222,7 +222,7 @@ func (s *API) cancelVideo(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (s *API) estimateVideo(w http.ResponseWriter, r *http.Request) error {
-	sub, ignored, err := s.readSubmission(r)
+	sub, err := s.readSubmission(r)
 	if err != nil {
 		return videoProblem(err)
 	}
@@ -234,7 +234,7 @@ func (s *API) estimateVideo(w http.ResponseWriter, r *http.Request) error {
 	wait := s.videos.Preview(r.Context(), sub.Tenant, p)
 	rest.WriteJSON(w, http.StatusOK, client.Estimate{
 		Object: "video.estimate", Model: cmp.Or(sub.Request.Model, p.Model), ModelVersion: p.Model, GPUs: p.GPUs,
-		RunSeconds: float64(p.RunMillis) / 1000, GPUSeconds: p.GPUSeconds(), Cost: s.amount(p.Cost), IgnoredFields: ignored,
+		RunSeconds: float64(p.RunMillis) / 1000, GPUSeconds: p.GPUSeconds(), Cost: s.amount(p.Cost), IgnoredFields: sub.Request.Ignored,
 		Size: p.Size, Seconds: strconv.Itoa(p.Seconds), Frames: p.Frames, FPS: p.FPS,
 		DeadlineAt:    (&video.Record{Accepted: time.Now().UnixMilli(), Plan: *p}).Expiry() / 1000,
 		QueuePosition: wait.Position, ExpectedStart: wait.Start / 1000, ExpectedEnd: wait.End / 1000, Reason: string(wait.Cause), DeadlineAtRisk: wait.AtRisk,

@@ -28,7 +28,7 @@ func (s *API) videoView(r *http.Request, v *video.View, w video.Wait) client.Vid
 		Stage: client.VideoStage(v.State), Step: v.Step, Steps: v.Steps, Attempt: v.Attempt, GPUs: v.Plan.GPUs, GPUSeconds: float64(v.GPUMillis) / 1000,
 		Cost: s.amount(v.Cost), ModelVersion: v.Plan.Model, Tier: v.Plan.Tier, Tenant: v.Tenant, Metadata: v.Request.Metadata,
 		Version: v.Plan.PinnedModel(), Weights: v.Plan.Gang.Pins.String(),
-		SeedString: v.SeedString(), Frames: v.Plan.Frames, FPS: v.Plan.FPS, Inputs: v.InputValues(),
+		SeedString: v.SeedString(), Frames: v.Plan.Frames, FPS: v.Plan.FPS, Inputs: v.InputValues(), IgnoredFields: v.Request.Ignored,
 	}
 	for _, verdict := range v.Verdicts {
 		out.Moderation = append(out.Moderation, client.Verdict(verdict))

@@ -52,7 +52,7 @@ func videoFields(t *terminal.Terminal, v client.Video) [][2]string {
 	}
 	return [][2]string{
 		{"Video", v.ID}, {"Stage", string(v.Stage)}, {"Error code", failure.Code}, {"Error", failure.Message}, {"Cause", failure.Cause}, {"Reason", v.Reason},
-		{"Warnings", strings.Join(warnings, " ")}, {"Position", view.PositionText(client.Gang{Position: v.QueuePosition})},
+		{"Warnings", strings.Join(warnings, " ")}, {"Ignored fields", strings.Join(v.IgnoredFields, ", ")}, {"Position", view.PositionText(client.Gang{Position: v.QueuePosition})},
 		{"Expected start", t.FutureTime(v.ExpectedStart * 1000)}, {"Expected end", t.FutureTime(v.ExpectedEnd * 1000)}, {"Expected ready", t.FutureTime(v.ExpectedReady * 1000)}, {"Deadline", deadline},
 		{"Tenant", v.Tenant}, {"Tier", v.Tier}, {"Model", cmp.Or(v.Version, v.ModelVersion)}, {"Size", v.Size}, {"Seconds", v.Seconds},
 		{"Created", t.PastTime(v.CreatedAt * 1000)},
