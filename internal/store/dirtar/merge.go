@@ -1,18 +1,36 @@
 package dirtar
 
 import (
+	"archive/tar"
 	"cmp"
 	"fmt"
-	"io"
-	"os"
 	"slices"
 
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// Merge unpacks the parts of a gang's output into dir, in order. The first version of a file gets the plain name, and
-// each different version gets the suffix of its part.
-func Merge(dir *os.Root, parts []gang.OutputPart, fetch func(gang.OutputPart, io.Writer) error) error {
+// destination is a directory into which parts are merged: one on disk, or an Index. C is the type of a file's content.
+// Names never pass through a link.
+type destination[C any] interface {
+	exists(name string) bool
+	// blocksFolder reports whether name exists, and is not a folder.
+	blocksFolder(name string) bool
+	mkdirAll(name string) error
+	// create adds a regular file or a link to an existing folder.
+	create(name string, header *tar.Header, content C) error
+	// sameContent reports whether an existing entry equals the one that has just been created.
+	sameContent(existing, created string) bool
+	remove(name string) error
+	// within calls do with a folder as the destination.
+	within(folder string, do func(destination[C]) error) error
+}
+
+// partReader calls add for each entry of a part.
+type partReader[C any] func(part gang.OutputPart, add func(*tar.Header, C) error) error
+
+// merge adds the parts of a gang's output to dir, in order. The first version of a file gets the plain name, and each
+// different version gets the suffix of its part.
+func merge[C any](dir destination[C], parts []gang.OutputPart, read partReader[C]) error {
 	type place struct {
 		member int
 		folder string
@@ -30,7 +48,7 @@ func Merge(dir *os.Root, parts []gang.OutputPart, fetch func(gang.OutputPart, io
 		if versions[at] == nil {
 			versions[at] = make(map[string][]string)
 		}
-		if err := mergeMember(dir, parts[:n], versions[at], fetch); err != nil {
+		if err := mergeMember(dir, parts[:n], versions[at], read); err != nil {
 			return fmt.Errorf("output of member %d: %w", first.Member, err)
 		}
 		parts = parts[n:]
@@ -38,35 +56,21 @@ func Merge(dir *os.Root, parts []gang.OutputPart, fetch func(gang.OutputPart, io
 	return nil
 }
 
-// mergeMember unpacks the parts that share a member, suffix and folder. They are merged together, because links in
-// one part may point into another.
-func mergeMember(dir *os.Root, parts []gang.OutputPart, versions map[string][]string, fetch func(gang.OutputPart, io.Writer) error) error {
+// mergeMember adds the parts that share a member, suffix and folder. They are merged together, because links in one
+// part may point into another.
+func mergeMember[C any](dir destination[C], parts []gang.OutputPart, versions map[string][]string, read partReader[C]) error {
 	suffix := cmp.Or(parts[0].Suffix, gang.MemberSuffix(parts[0].Member))
-	folder := firstUsableName(cmp.Or(parts[0].Folder, "."), suffix, func(name string) bool {
-		info, err := dir.Lstat(name)
-		return err != nil || info.IsDir()
+	folder := firstUsableName(cmp.Or(parts[0].Folder, "."), suffix, func(name string) bool { return !dir.blocksFolder(name) })
+	if err := dir.mkdirAll(folder); err != nil {
+		return err
+	}
+	return dir.within(folder, func(into destination[C]) error {
+		m := &memberMerger[C]{dir: into, suffix: suffix, links: newPendingLinks(), versions: versions}
+		for _, part := range parts {
+			if err := read(part, m.add); err != nil {
+				return err
+			}
+		}
+		return m.finish()
 	})
-	if err := dir.MkdirAll(folder, 0o755); err != nil {
-		return err
-	}
-	into, err := dir.OpenRoot(folder)
-	if err != nil {
-		return err
-	}
-	defer into.Close()
-
-	m := &memberMerger{dir: into, suffix: suffix, links: newPendingLinks(), versions: versions}
-	defer m.lastFolder.close()
-	for _, part := range parts {
-		content := func(w io.Writer) error { return fetch(part, w) }
-		if part.File == "" {
-			err = m.unpack(content)
-		} else {
-			err = m.unpackFile(part.File, part.Bytes, part.Executable, content)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return m.finish()
 }

@@ -2,23 +2,60 @@ package dirtar
 
 import (
 	"archive/tar"
+	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
-	"path"
-	"path/filepath"
-	"strings"
 	"sync"
+
+	"github.com/gangd/gangd/internal/gang"
 )
 
-var copyBuffers = sync.Pool{New: func() any { return new([copyBytes]byte) }}
+var (
+	errEntryType = fmt.Errorf("%w: neither a file nor a link within the directory", ErrInvalid)
+	copyBuffers  = sync.Pool{New: func() any { return new([copyBytes]byte) }}
+)
 
-// read merges an archive. If an entry exists with different content,
-// the new one is kept beside it, with the member's suffix appended to its name.
-func (m *memberMerger) read(r io.Reader) error {
+// Merge unpacks the parts of a gang's output into dir, in order. The first version of a file gets the plain name, and
+// each different version gets the suffix of its part.
+func Merge(dir *os.Root, parts []gang.OutputPart, fetch func(gang.OutputPart, io.Writer) error) error {
+	return merge(&diskFolder{root: dir}, parts, func(part gang.OutputPart, add func(*tar.Header, io.Reader) error) error {
+		return stream(func(w io.Writer) error { return fetch(part, w) }, func(r io.Reader) error { return readPart(part, r, add) })
+	})
+}
+
+// stream lets read consume what fetch writes. A pipe is unbuffered, so each end has a buffer, which lets both work
+// concurrently.
+func stream(fetch func(io.Writer) error, read func(io.Reader) error) error {
+	r, w := io.Pipe()
+	defer r.Close()
+	go func() {
+		buffered := bufio.NewWriterSize(w, copyBytes)
+		err := fetch(buffered)
+		w.CloseWithError(cmp.Or(err, buffered.Flush()))
+	}()
+	buffered := bufio.NewReaderSize(r, copyBytes)
+	if err := read(buffered); err != nil {
+		return err
+	}
+	_, err := io.Copy(io.Discard, buffered) // read to the end, because a checksum error comes after the last byte
+	return err
+}
+
+// readPart calls add for each entry of a part, which is an archive or a single file. During the call, r is at the
+// start of the entry's content.
+func readPart(part gang.OutputPart, r io.Reader, add func(*tar.Header, io.Reader) error) error {
+	if part.File != "" {
+		header := &tar.Header{Typeflag: tar.TypeReg, Name: part.File, Size: part.Bytes}
+		if part.Executable {
+			header.Mode = 0o755
+		}
+		return add(header, r)
+	}
 	archive := tar.NewReader(r)
 	for range MaxEntries + 1 {
 		header, err := archive.Next()
@@ -27,95 +64,68 @@ func (m *memberMerger) read(r io.Reader) error {
 		} else if err != nil {
 			return fmt.Errorf("read archive: %w", err)
 		}
-		if header.Typeflag == tar.TypeSymlink && validName(header.Name) && StaysInside(header.Name, header.Linkname) {
-			m.links.targets[header.Name] = header.Linkname
-		} else if err := m.unpackEntry(archive, header); err != nil {
-			return fmt.Errorf("unpack %q: %w", header.Name, err)
+		if err := add(header, archive); err != nil {
+			return err
 		}
 	}
 	return fmt.Errorf("%w: more than %d files", ErrInvalid, MaxEntries)
 }
 
-func (m *memberMerger) unpackEntry(content io.Reader, header *tar.Header) error {
-	name := strings.TrimSuffix(header.Name, "/")
-	if !validName(name) {
-		return fmt.Errorf("%w: path must be relative and clean", ErrInvalid)
+// diskFolder is a destination on disk.
+type diskFolder struct {
+	root *os.Root
+	last lastFolder
+}
+
+func (d *diskFolder) exists(name string) bool {
+	folder, base, err := d.last.locate(d.root, name)
+	if err == nil {
+		_, err = folder.Lstat(base)
 	}
-	if header.Typeflag == tar.TypeDir {
-		merged, err := m.makeFolder(name)
-		m.links.record(name, merged)
-		return err
+	return err == nil
+}
+
+func (d *diskFolder) blocksFolder(name string) bool {
+	info, err := d.root.Lstat(name)
+	return err == nil && !info.IsDir()
+}
+
+func (d *diskFolder) mkdirAll(name string) error { return d.root.MkdirAll(name, 0o755) }
+
+func (d *diskFolder) create(name string, header *tar.Header, content io.Reader) error {
+	if header.Typeflag != tar.TypeReg {
+		return createEntry(content, header, d.root, name) // use the root, because a link's target may be outside its own folder
 	}
-	parent, err := m.makeFolder(path.Dir(name))
+	folder, base, err := d.last.locate(d.root, name)
 	if err != nil {
 		return err
 	}
-	plainName := path.Join(parent, path.Base(name))
-	folder, base, err := m.lastFolder.locate(m.dir, plainName)
+	return createEntry(content, header, folder, base)
+}
+
+func (d *diskFolder) sameContent(existing, created string) bool {
+	return sameContent(context.Background(), d.root, existing, d.root, created)
+}
+
+func (d *diskFolder) remove(name string) error { return d.root.Remove(name) }
+
+func (d *diskFolder) within(folder string, do func(destination[io.Reader]) error) error {
+	root, err := d.root.OpenRoot(folder)
 	if err != nil {
 		return err
 	}
-	base = firstUsableName(base, m.suffix, func(base string) bool {
-		_, err := folder.Lstat(base)
-		return err != nil
-	})
-	freeName := path.Join(parent, base)
-	if header.Typeflag == tar.TypeReg {
-		err = createEntry(content, header, folder, base)
-	} else {
-		err = createEntry(content, header, m.dir, freeName) // use the root, because a link's target may be outside its own folder
-	}
-	if err != nil {
-		return err
-	}
-	m.links.record(header.Name, m.keepUnlessEqual(plainName, freeName))
-	return nil
+	defer root.Close()
+	inner := &diskFolder{root: root}
+	defer inner.last.close()
+	return do(inner)
 }
-
-// makeFolder creates a folder of the archive and its parents, and returns its merged name, which never passes through a link.
-func (m *memberMerger) makeFolder(name string) (string, error) {
-	if name == m.folder {
-		return m.mergedFolder, nil
-	}
-	merged := "."
-	for part := range strings.SplitSeq(name, "/") {
-		merged = firstUsableName(path.Join(merged, part), m.suffix, func(name string) bool {
-			info, err := m.dir.Lstat(name)
-			return err != nil || info.IsDir()
-		})
-	}
-	if err := m.dir.MkdirAll(merged, 0o755); err != nil {
-		return "", err
-	}
-	m.folder = name
-	m.mergedFolder = merged
-	return merged, nil
-}
-
-// keepUnlessEqual deletes the new version of a file if the plain name, or a later attempt of
-// the same member, has that content. It returns the name under which the content remains.
-func (m *memberMerger) keepUnlessEqual(plain, created string) string {
-	if created == plain {
-		return created
-	}
-	for _, other := range append([]string{plain}, m.versions[plain]...) {
-		if sameContent(context.Background(), m.dir, other, m.dir, created) && m.dir.Remove(created) == nil {
-			return other
-		}
-	}
-	m.versions[plain] = append(m.versions[plain], created)
-	return created
-}
-
-// validName is like fs.ValidPath, but accepts names that are not UTF-8.
-func validName(name string) bool { return filepath.IsLocal(name) && path.Clean(name) == name }
 
 func createEntry(content io.Reader, header *tar.Header, dir *os.Root, name string) error {
 	if header.Typeflag == tar.TypeSymlink && StaysInside(name, header.Linkname) {
 		return dir.Symlink(header.Linkname, name)
 	}
 	if header.Typeflag != tar.TypeReg {
-		return fmt.Errorf("%w: neither a file nor a link within the directory", ErrInvalid)
+		return errEntryType
 	}
 	f, err := dir.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600|fs.FileMode(header.Mode)&0o155)
 	if err != nil {

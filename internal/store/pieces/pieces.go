@@ -61,21 +61,30 @@ func readList(ctx context.Context, store *blob.Store, key string) ([]gang.Artifa
 	return objects, nil
 }
 
-// Fetch is like blob.Store.Fetch, and also joins the pieces of a list.
-func Fetch(ctx context.Context, store *blob.Store, a gang.Artifact, to io.Writer) error {
-	if !isList(a.Key) {
-		return store.Fetch(ctx, a, to)
-	}
+// readWholeList is like readList, and checks that the pieces add up to the archive's size.
+func readWholeList(ctx context.Context, store *blob.Store, a gang.Artifact) ([]gang.Artifact, error) {
 	objects, err := readList(ctx, store, a.Key)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	var total int64
 	for _, object := range objects {
 		total += object.Bytes
 	}
 	if total != a.Bytes {
-		return fmt.Errorf("%w: %s lists %d bytes, expected %d", blob.ErrDamaged, a.Key, total, a.Bytes)
+		return nil, fmt.Errorf("%w: %s lists %d bytes, expected %d", blob.ErrDamaged, a.Key, total, a.Bytes)
+	}
+	return objects, nil
+}
+
+// Fetch is like blob.Store.Fetch, and also joins the pieces of a list.
+func Fetch(ctx context.Context, store *blob.Store, a gang.Artifact, to io.Writer) error {
+	if !isList(a.Key) {
+		return store.Fetch(ctx, a, to)
+	}
+	objects, err := readWholeList(ctx, store, a)
+	if err != nil {
+		return err
 	}
 	for _, object := range objects {
 		if err := store.Fetch(ctx, object, to); err != nil {

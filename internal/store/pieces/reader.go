@@ -24,7 +24,14 @@ func Open(ctx context.Context, store *blob.Store, key string) (io.ReadSeekCloser
 	if err != nil {
 		return nil, err
 	}
-	j := &joinedReader{ctx: ctx, store: store, objects: objects}
+	return join(ctx, objects, func(ctx context.Context, a gang.Artifact) (io.ReadSeekCloser, error) { return store.Open(ctx, a.Key) }), nil
+}
+
+// pieceOpener opens one piece.
+type pieceOpener func(context.Context, gang.Artifact) (io.ReadSeekCloser, error)
+
+func join(ctx context.Context, objects []gang.Artifact, open pieceOpener) io.ReadSeekCloser {
+	j := &joinedReader{ctx: ctx, openPiece: open, objects: objects}
 	var size int64
 	for _, object := range objects {
 		size += object.Bytes
@@ -33,15 +40,15 @@ func Open(ctx context.Context, store *blob.Store, key string) (io.ReadSeekCloser
 	return struct {
 		io.ReadSeeker
 		io.Closer
-	}{io.NewSectionReader(j, 0, size), j}, nil
+	}{io.NewSectionReader(j, 0, size), j}
 }
 
 // joinedReader reads the pieces as one object. It keeps the current piece open, so it is not safe for concurrent use.
 type joinedReader struct {
-	ctx     context.Context
-	store   *blob.Store
-	objects []gang.Artifact
-	ends    []int64 // the offset at which each piece ends
+	ctx       context.Context
+	openPiece pieceOpener
+	objects   []gang.Artifact
+	ends      []int64 // the offset at which each piece ends
 
 	// requests are the open requests for consecutive pieces. The first is for the current piece, whose number is index.
 	requests []request
@@ -57,7 +64,7 @@ type request struct {
 
 func (j *joinedReader) startRequest(index int) request {
 	ctx, cancel := context.WithCancel(j.ctx)
-	result := sync.OnceValues(func() (io.ReadSeekCloser, error) { return j.store.Open(ctx, j.objects[index].Key) })
+	result := sync.OnceValues(func() (io.ReadSeekCloser, error) { return j.openPiece(ctx, j.objects[index]) })
 	go result()
 	return request{cancel, result}
 }
