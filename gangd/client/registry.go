@@ -41,6 +41,7 @@ type ModelVersion struct {
 	Files  int           `json:"files" jsonschema:"Number of files"`
 	Pushed int64         `json:"pushed_ms" jsonschema:"Unix milliseconds"`
 	Source string        `json:"source,omitempty" jsonschema:"Hugging Face commit or OCI digest"`
+	Run    *VersionRun   `json:"run,omitempty" jsonschema:"The gang that it was pushed from. A tenant sees only its own, and a viewer sees no path or commit"`
 	Usage  *VersionUsage `json:"usage,omitempty" jsonschema:"Omitted from lists"`
 }
 

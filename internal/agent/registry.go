@@ -22,7 +22,7 @@ import (
 // versions of submissions.
 func (a *agent) addModelRegistry(loop *leader.LoopConfig, log hclog.Logger) *registry.Registry {
 	port := registryPort{a}
-	models := registry.New(registry.Config{Load: port.load, Blobs: a.blobs, Cluster: port, Log: log})
+	models := registry.New(registry.Config{Load: port.load, Blobs: a.blobs, Cluster: port, SharedDir: a.nomad.CheckpointDir, Log: log})
 	runOtherServices := loop.WhileLeading
 	loop.Pinner = models
 	loop.Images = models

@@ -43,11 +43,7 @@ func (s *Server) listCheckpoint(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	// The record of a stopped gang may not list its last checkpoint yet. Refuse the request rather than serve an older one.
-	if err := g.CheckNewestKnown(); err != nil && (g.State != gang.Running || len(g.Checkpoints()) == 0 && len(g.Local) > 0) {
-		return err
-	}
-	if err := checkDownloadable(g, time.Now()); err != nil {
+	if err := checkListable(g, time.Now()); err != nil {
 		return err
 	}
 	files, perRank, err := s.checkpoints.List(r.Context(), &g.Record)
@@ -77,6 +73,15 @@ func (s *Server) getCheckpointFile(w http.ResponseWriter, r *http.Request) error
 	defer body.Close()
 	rest.SendFile(w, r, s.log, string(g.ID), &gang.Artifact{Key: key, SHA256: sum, ContentType: "application/octet-stream"}, body)
 	return nil
+}
+
+// checkListable returns the reason why the gang's newest checkpoint cannot be listed, or nil.
+func checkListable(g ganginfo.Status, now time.Time) error {
+	// The record of a stopped gang may not list its last checkpoint yet. Refuse the request rather than serve an older one.
+	if err := g.CheckNewestKnown(); err != nil && (g.State != gang.Running || len(g.Checkpoints()) == 0 && len(g.Local) > 0) {
+		return err
+	}
+	return checkDownloadable(g, now)
 }
 
 func checkDownloadable(g ganginfo.Status, now time.Time) error {

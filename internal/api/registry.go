@@ -28,6 +28,7 @@ type ModelRegistry interface {
 	PieceSize(ctx context.Context, sum string) (int64, error)
 	PutPiece(ctx context.Context, sum string, data []byte) error
 	Publish(ctx context.Context, name, source string, files []weights.File) (catalog.Version, error)
+	PushFromRun(ctx context.Context, push catalog.RunPush) (catalog.RunPushStatus, error)
 	List(ctx context.Context) ([]catalog.Model, error)
 	Status(ctx context.Context, name string) (catalog.Status, error)
 	Prefetch(ctx context.Context, name, version string, nodes []string, count int) error
@@ -56,6 +57,9 @@ func (s *Server) registryRoutes() []rest.Route {
 		{Method: "POST", Path: "/v1/registry/models/{name}/versions", Serve: a.publish, Access: rest.Operators, ID: "publishVersion",
 			Summary: "Create a version from uploaded pieces",
 			Request: client.Manifest{}, Responses: rest.Responses{201: client.ModelVersion{}}, Errors: []int{400, 409, 422}},
+		{Method: "POST", Path: "/v1/registry/models/{name}/push", Serve: s.pushFromRun, Access: rest.Operators, ID: "pushFromRun",
+			Summary: "Create a version from a gang's output or checkpoint; repeat while the status is 202",
+			Request: client.RunPushRequest{}, Responses: rest.Responses{201: client.RunPush{}, 202: client.RunPush{}}, Errors: []int{400, 404, 422}},
 		{Method: "DELETE", Path: "/v1/registry/models/{name}/versions/{version}", Serve: a.remove, Access: rest.Operators, ID: "removeVersion",
 			Summary:   "Remove a version that is not in use",
 			Responses: rest.Responses{200: client.Registry{}}, Errors: []int{404, 409, 422}},
@@ -149,7 +153,11 @@ func (a registryAPI) list(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	if err == nil {
-		rest.WriteJSON(w, http.StatusOK, client.Registry{Models: append([]client.RegistryModel{}, convertAll(models, registryModelView)...), Imports: a.visibleImports(r)})
+		views := []client.RegistryModel{}
+		for _, m := range models {
+			views = append(views, redactRuns(rest.InfoOf(r).Caller, registryModelView(m)))
+		}
+		rest.WriteJSON(w, http.StatusOK, client.Registry{Models: views, Imports: a.visibleImports(r)})
 	}
 	return err
 }
@@ -175,7 +183,7 @@ func (a registryAPI) getStatus(w http.ResponseWriter, r *http.Request) error {
 	}
 	status, err := a.models.Status(r.Context(), r.PathValue("name"))
 	if err == nil {
-		rest.WriteJSON(w, http.StatusOK, registryStatusView(status))
+		rest.WriteJSON(w, http.StatusOK, redactRuns(rest.InfoOf(r).Caller, registryStatusView(status)))
 	}
 	return err
 }

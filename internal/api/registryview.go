@@ -28,7 +28,7 @@ func registryStatusView(s catalog.Status) client.RegistryModel {
 }
 
 func modelVersionView(v catalog.Version) client.ModelVersion {
-	return client.ModelVersion{Digest: v.Digest, Bytes: v.Bytes, Files: v.Files, Pushed: v.Pushed, Source: v.Origin()}
+	return client.ModelVersion{Digest: v.Digest, Bytes: v.Bytes, Files: v.Files, Pushed: v.Pushed, Source: v.Origin(), Run: versionRunView(v.Run)}
 }
 
 func versionCopyView(n weights.NodeStatus) client.VersionCopy {

@@ -58,7 +58,7 @@ var layers = []layer{
 	// Libraries.
 	{name: "text", packages: []string{"safetext", "spelling", "textfile"}},
 	{name: "base", uses: []string{"durations", "model"}, packages: []string{
-		"auth/audit", "auth/connlimit", "auth/tlsconfig", "auth/tokens",
+		"auth/audit", "auth/connlimit", "auth/tlsconfig", "auth/tokens", "credential",
 		"launcher", "mailbox", "retry", "timeline", "node/devfiles", "node/gpu", "node/gpulist", "node/portrange", "node/runner", "nomad/taskconfig", "store/dirtar", "store/logfile",
 	}},
 	{name: "config", uses: []string{"durations", "text", "model", "scheduler", "video"}, packages: []string{"config"}},
@@ -71,7 +71,7 @@ var layers = []layer{
 	{name: "nomad", uses: []string{"durations", "model", "base"}, packages: []string{"nomad"}},
 	{name: "link", uses: []string{"model", "base"}, packages: []string{"node/link", "node/link/linkpb"}},
 	{name: "blob", uses: []string{"model", "queries", "client", "video", "base"}, packages: []string{
-		"store/archive", "store/blob", "store/checkpoint", "store/delivery", "store/lifetime", "store/pieces", "store/ranklog", "store/upload",
+		"store/archive", "store/blob", "store/checkpoint", "store/delivery", "store/lifetime", "store/pieces", "store/ranklog", "store/runfiles", "store/upload",
 		"fleet/weights/cache", "fleet/weights/transfer",
 	}},
 	{name: "api", uses: []string{"model", "queries", "video", "client", "base", "config"}, packages: []string{"api", "api/console", "api/rest", "api/videoapi", "ui"}},
@@ -97,7 +97,7 @@ var layers = []layer{
 
 	// The command line. Package command has a map.
 	{name: "CLI basics", isolated: true, packages: []string{
-		"command/internal/buildinfo", "command/internal/credential", "command/internal/destination", "command/internal/display", "command/internal/exit", "command/internal/gangrequest",
+		"command/internal/buildinfo", "command/internal/destination", "command/internal/display", "command/internal/exit", "command/internal/gangrequest",
 		"command/internal/slurm",
 	}, uses: []string{"text", "model", "client", "config"}},
 	{name: "CLI terminal", isolated: true, packages: []string{

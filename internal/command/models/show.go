@@ -42,6 +42,7 @@ func (c *modelCall) show(response any) int {
 		imageimport.Show(c.t, r.Imports)
 	case client.RegistryModel:
 		c.showModel(r)
+		c.showSources(r)
 	}
 	return exit.OK
 }
@@ -55,7 +56,7 @@ func (c *modelCall) showRegistry(r client.Registry) {
 	for _, m := range r.Models {
 		for _, v := range slices.Backward(m.Versions) {
 			rows = append(rows, []string{m.Name, view.ShortDigest(v.Digest), versionRole(m, v), display.Bytes(v.Bytes), strconv.Itoa(v.Files),
-				display.Duration(c.t.Now().Sub(display.UnixMilli(v.Pushed))) + " ago", v.Source})
+				display.Duration(c.t.Now().Sub(display.UnixMilli(v.Pushed))) + " ago", versionSource(v)})
 		}
 	}
 	fmt.Fprintln(c.t.Out, c.t.Fit(display.Table(rows)))

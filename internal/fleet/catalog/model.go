@@ -2,6 +2,7 @@
 package catalog
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -42,6 +43,8 @@ type Version struct {
 	Pushed int64 `json:"pushed_ms"`
 	// Source is a Hugging Face commit or the digest of an OCI image.
 	Source string `json:"source,omitempty"`
+	// Run is the first gang from which the files were pushed, or the zero value.
+	Run Run `json:"run,omitzero"`
 	// Used is roughly when a gang last used a tenant's image, in Unix milliseconds. It is 0 if there was no use after Pushed.
 	Used int64 `json:"used_ms,omitempty"`
 	// Unpacked is the additional disk space that an image's unpacked layers use on a node.
@@ -145,10 +148,12 @@ func (m Model) Pin(digest string) gang.Pin {
 	return pin
 }
 
-// Add adds a version, unless it is already listed. The first version becomes current.
+// Add adds a version. The first version becomes current. A version that is already listed only gets v's run, if it has none.
 func (m *Model) Add(v Version) error {
-	switch {
-	case m.Has(v.Digest):
+	switch i := m.versionIndex(v.Digest); {
+	case i >= 0:
+		m.Versions = slices.Clone(m.Versions)
+		m.Versions[i].Run = cmp.Or(m.Versions[i].Run, v.Run)
 		return nil
 	case len(m.Versions) >= maxVersions:
 		return gang.Refuse("%s has reached the limit of %d versions: remove old ones", m.Name, maxVersions)

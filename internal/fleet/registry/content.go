@@ -34,7 +34,7 @@ type contentStore struct {
 }
 
 func newContentStore(cfg Config, t *table) *contentStore {
-	return &contentStore{cfg: cfg, table: t, removed: make(chan struct{}, 1), exclusive: semaphore.NewWeighted(1), holds: pieceHolds{keys: map[string][]*importJob{}}}
+	return &contentStore{cfg: cfg, table: t, removed: make(chan struct{}, 1), exclusive: semaphore.NewWeighted(1), holds: pieceHolds{keys: map[string][]any{}}}
 }
 
 // publish adds a version with these files to a name. The caller sets the fields of v that describe its origin.

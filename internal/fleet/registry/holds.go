@@ -8,17 +8,17 @@ import (
 	"github.com/gangd/gangd/internal/fleet/weights"
 )
 
-// pieceHolds keeps garbage collection from deleting the pieces that running imports rely on.
+// pieceHolds keeps garbage collection from deleting the pieces that running imports and pushes from runs rely on.
 type pieceHolds struct {
 	// deleting is held exclusively during a deletion, and shared while pieces are stored.
 	deleting sync.RWMutex
 
 	mu   sync.Mutex
-	keys map[string][]*importJob // maps a piece's blob key to the imports that hold it
+	keys map[string][]any // maps a piece's blob key to the jobs that hold it
 }
 
 // add calls store, and holds the pieces whose hashes it returns. Nothing is deleted while store runs.
-func (h *pieceHolds) add(job *importJob, store func() []string) {
+func (h *pieceHolds) add(job any, store func() []string) {
 	h.deleting.RLock()
 	defer h.deleting.RUnlock()
 	sums := store()
@@ -30,11 +30,11 @@ func (h *pieceHolds) add(job *importJob, store func() []string) {
 	}
 }
 
-func (h *pieceHolds) release(job *importJob) {
+func (h *pieceHolds) release(job any) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	maps.DeleteFunc(h.keys, func(key string, jobs []*importJob) bool {
-		h.keys[key] = slices.DeleteFunc(jobs, func(j *importJob) bool { return j == job })
+	maps.DeleteFunc(h.keys, func(key string, jobs []any) bool {
+		h.keys[key] = slices.DeleteFunc(jobs, func(j any) bool { return j == job })
 		return len(h.keys[key]) == 0
 	})
 }

@@ -46,7 +46,9 @@ type Config struct {
 	Load    func(ctx context.Context, prefix string) (map[string][]byte, error)
 	Blobs   *blob.Store
 	Cluster Cluster
-	Log     hclog.Logger
+	// SharedDir returns a template's checkpoint_dir, or "" if that is unknown.
+	SharedDir func(ctx context.Context, template string) string
+	Log       hclog.Logger
 }
 
 // Registry serves the requests for models and images. Any agent can store pieces, while the other methods work only
@@ -62,10 +64,11 @@ type Registry struct {
 
 // term is the state of one period of leadership.
 type term struct {
-	table    *table
-	content  *contentStore
-	rollouts *rolloutRunner
-	images   *imageImporter
+	table     *table
+	content   *contentStore
+	rollouts  *rolloutRunner
+	images    *imageImporter
+	runPushes *runPushes
 }
 
 // New returns a registry that does not lead yet.
@@ -87,6 +90,8 @@ func (r *Registry) Lead(ctx context.Context, consulTerm Term) {
 	t.content = newContentStore(r.cfg, t.table)
 	t.rollouts = newRolloutRunner(r.cfg, t.table)
 	t.images = &imageImporter{cfg: r.cfg, table: t.table, content: t.content, imports: newImportQueue(r.cfg.Log), quota: &imageQuota{r.cfg, t.table, t.content.removed}, limits: newPullLimits()}
+	t.runPushes = newRunPushes(ctx, t.content)
+	defer t.runPushes.wait()
 	var workers sync.WaitGroup
 	workers.Go(func() { t.content.run(ctx) })
 	workers.Go(func() { t.rollouts.run(ctx) })

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/gangd/gangd/internal/command/internal/credential"
 	"github.com/gangd/gangd/internal/command/internal/project"
 	"github.com/gangd/gangd/internal/command/internal/upload"
+	"github.com/gangd/gangd/internal/credential"
 )
 
 var errHomeProject = errors.New("the current directory is a home directory, or contains one, so nothing was uploaded.\n" +

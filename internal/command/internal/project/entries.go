@@ -10,7 +10,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/gangd/gangd/internal/command/internal/credential"
+	"github.com/gangd/gangd/internal/credential"
 )
 
 // findings holds the problems in some entries that must be reported to the user.

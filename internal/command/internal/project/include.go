@@ -7,8 +7,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/gangd/gangd/internal/command/internal/credential"
 	"github.com/gangd/gangd/internal/command/internal/destination"
+	"github.com/gangd/gangd/internal/credential"
 )
 
 // include adds files and directories, whether or not git ignores them.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gangd/gangd/internal/command/internal/credential"
+	"github.com/gangd/gangd/internal/credential"
 )
 
 // resolveLinks decides what each symbolic link becomes, so that it leads to the same content on a node:

@@ -20,8 +20,8 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/gangd/gangd/internal/command/internal/credential"
 	"github.com/gangd/gangd/internal/command/internal/destination"
+	"github.com/gangd/gangd/internal/credential"
 )
 
 // Options configure how a project is packed.

@@ -11,7 +11,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/gangd/gangd/internal/command/internal/credential"
+	"github.com/gangd/gangd/internal/credential"
 	"github.com/gangd/gangd/internal/gang"
 )
 

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gangd/gangd/internal/command/internal/credential"
+	"github.com/gangd/gangd/internal/credential"
 	"github.com/gangd/gangd/internal/gang"
 )
 

@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/gangd/gangd/internal/command/internal/connect"
-	"github.com/gangd/gangd/internal/command/internal/credential"
 	"github.com/gangd/gangd/internal/command/internal/project"
 	"github.com/gangd/gangd/internal/command/internal/terminal"
+	"github.com/gangd/gangd/internal/credential"
 )
 
 // CredentialFinder returns a Finder that also recognizes the caller's own token, in a file of any name.

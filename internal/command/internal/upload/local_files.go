@@ -13,11 +13,11 @@ import (
 	"strings"
 
 	"github.com/gangd/gangd/internal/command/internal/cmdline"
-	"github.com/gangd/gangd/internal/command/internal/credential"
 	"github.com/gangd/gangd/internal/command/internal/display"
 	"github.com/gangd/gangd/internal/command/internal/project"
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 	"github.com/gangd/gangd/internal/config"
+	"github.com/gangd/gangd/internal/credential"
 	"github.com/gangd/gangd/internal/gang"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"github.com/gangd/gangd/internal/command/internal/credential"
+	"github.com/gangd/gangd/internal/credential"
 	"github.com/gangd/gangd/internal/gang"
 )
 

@@ -1,4 +1,4 @@
-// Package credential finds the credentials among local files, so that a command can refuse to upload them.
+// Package credential finds the credentials among files, so that gangd can refuse to upload or publish them.
 //
 // A file that git tracks is never reported, because its owner has shared it on purpose.
 package credential
