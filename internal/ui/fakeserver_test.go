@@ -34,6 +34,7 @@ type fakeServer struct {
 	sentKeys                   []string                // the Idempotency-Key of each create request
 	pauses                     bool                    // videos stop halfway until they are resumed
 	unavailable                bool                    // connections are aborted
+	frozen                     chan struct{}           // if set, requests get no response until it is closed
 	tokens                     map[string]client.Token // keyed by secret; nil disables authentication
 	refusals                   map[string]refusal      // keyed by method and path
 	dropResponses              int                     // how many responses to create requests are still to be dropped
@@ -137,11 +138,17 @@ func newFakeServer(t *testing.T, tick time.Duration) *fakeServer {
 	mux.HandleFunc("GET /v1/videos/{id}/content", func(w http.ResponseWriter, r *http.Request) {
 		s.mu.Lock()
 		signature := strconv.Itoa(s.signature)
+		exists := slices.ContainsFunc(s.videos, func(v *fakeVideo) bool { return v.id == r.PathValue("id") })
 		s.mu.Unlock()
-		if r.FormValue("signature") != signature {
+		if r.URL.Query().Has("signature") && r.FormValue("signature") != signature {
 			refuse(w, refusal{403, "this link has run out", ""})
 			return
 		}
+		if !exists {
+			refuse(w, refusal{404, "there is no such video", ""})
+			return
+		}
+		w.Header().Set("Content-Disposition", "inline; filename="+r.PathValue("id")+".mp4")
 		name := "a.mp4"
 		content := s.mp4
 		if r.FormValue("variant") == "thumbnail" {
@@ -175,9 +182,13 @@ func (s *fakeServer) guard(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.mu.Lock()
 		unavailable := s.unavailable
+		frozen := s.frozen
 		caller := s.caller(r)
 		refused := s.refusals[r.Method+" "+r.URL.Path]
 		s.mu.Unlock()
+		if frozen != nil {
+			<-frozen
+		}
 		page := strings.HasPrefix(r.URL.Path, "/ui/") || strings.HasSuffix(r.URL.Path, "/content")
 		switch {
 		case unavailable:

@@ -1,5 +1,6 @@
 // Keeps the current page up to date, and shows why when it cannot.
 
+import { watchAgent } from "../heartbeat.js";
 import { token } from "../token.js";
 import { APIError, get, messageOf } from "./api.js";
 import { closeOverlays } from "./dialog.js";
@@ -20,6 +21,8 @@ let page;
 /** @type {API.Summary | undefined} */
 let summary;
 let updatedAt = 0;
+/** Is false while the heartbeat gets no response. */
+let responding = true;
 let polling = new AbortController();
 
 function closePage() {
@@ -39,7 +42,7 @@ async function update(signal) {
   }
   updatedAt = Date.now();
   render(byId("banner"));
-  showBar(summary, true);
+  showBar(summary, responding);
 }
 
 /** Replaces all that the last token saw with the sign-in form. @param {string} problem */
@@ -74,7 +77,7 @@ function showError(error) {
     render(byId("banner"));
     main.replaceChildren(empty(status === 404 ? "Not found" : "Cannot load this page", messageOf(error), !permanent && ". Retrying…"));
   }
-  showBar(summary, permanent);
+  showBar(summary, permanent && responding);
 }
 
 /** Updates now, and then periodically while the tab is visible. */
@@ -86,6 +89,20 @@ async function poll() {
     const pause = Math.min(maxPollMillis, Math.max(minPollMillis, summary?.lifetime_ms ?? 0));
     await new Promise((resume) => setTimeout(resume, pause));
   } while (!signal.aborted && !document.hidden);
+}
+
+/** Makes no request while nobody is signed in or looking. */
+async function probe() {
+  if (!summary || document.hidden) return true;
+  return get("/v1/console/identity", token.signal).then(() => true, (error) => error instanceof APIError && error.status > 0);
+}
+
+/** @param {boolean} now */
+function setResponding(now) {
+  responding = now;
+  if (!summary) return;
+  if (responding) poll();
+  else showError(new APIError("the agent is not responding", 0));
 }
 
 addEventListener("refresh", poll);
@@ -105,3 +122,4 @@ addEventListener("click", (event) => {
 
 main.replaceChildren(empty("Loading…"));
 poll();
+watchAgent(probe, setResponding);

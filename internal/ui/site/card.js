@@ -1,12 +1,12 @@
 // One video, as the page shows it.
 
 import { inputLabel, inputText } from "./inputs.js";
-import { ask, insist, serverNow } from "./server.js";
+import { ask, download, insist, serverNow } from "./server.js";
 import { show, submits } from "./submission.js";
 import { deadlineWarning, waitNote } from "./waiting.js";
 import * as words from "./words.js";
 
-const linkMillis = 50 * 60_000; // links are good for an hour
+const saveMillis = 60_000; // the time that the browser has to start saving a downloaded file
 const brokenMillis = 10_000; // what fails sooner fails again
 const maxTries = 20;
 const maxTicks = 80; // more steps than that cannot be told apart
@@ -23,7 +23,7 @@ const sight = new IntersectionObserver((entries) => {
   }
 }, { rootMargin: "400px" });
 
-/** Card shows a video and does what a person wants of it. `page` has made(video), gone(card), say(text) and showsTenants. */
+/** Card shows a video and does what a person wants of it. `page` is the list in videos.js. */
 export class Card {
   constructor(video, page) {
     this.page = page;
@@ -54,12 +54,17 @@ export class Card {
     this.element.dataset.stage = video.stage;
     show(this.find(".prompt"), video.prompt);
     show(this.find(".line"), this.#line());
+    show(this.find(".version"), video.version ?? "");
+    show(this.find(".ignored"), words.ignored(video));
     show(this.find(".warnings"), (video.warnings ?? []).map((w) => w.message).join(" "));
     this.#facts();
     this.#frame();
     this.#deeds();
     if (before && before.stage !== video.stage) {
       this.page.say(`${words.stage(video)}: ${video.prompt.slice(0, 80)}`);
+    }
+    if (video.stage === "rejected" && before?.stage !== "rejected") {
+      this.page.rejected(video);
     }
   }
 
@@ -77,9 +82,10 @@ export class Card {
   }
 
   #facts() {
-    const { id, model, model_version, tier, gpus, gpu_seconds, attempt, fps, num_frames, inputs = {}, seed, seed_string } = this.video;
+    const { id, model, model_version, version = model_version, tier, gpus, gpu_seconds, attempt, fps, num_frames, inputs = {}, seed, seed_string } = this.video;
     const facts = {
-      Model: [...new Set([model, model_version])].filter(Boolean).join(" "), // an alias, and what it stood for
+      Model: model,
+      Version: version !== model && version,
       Tier: tier,
       Frames: num_frames && fps && `${num_frames} at ${fps} fps`,
       Seed: seed_string ?? (Number.isSafeInteger(seed) && String(seed)), // JSON.parse rounds larger ones
@@ -112,6 +118,10 @@ export class Card {
       this.player.setAttribute("aria-label", this.video.prompt);
       sight.observe(this.player);
     }
+    if (!there && !this.player.hidden) { // the files have expired
+      this.player.pause();
+      this.player.hidden = true;
+    }
     this.find(".now").hidden = there;
     show(this.find(".stage"), words.stage(this.video));
     this.tick();
@@ -129,18 +139,21 @@ export class Card {
 
   #deeds() {
     const { links } = this.video;
-    const download = this.find("[data-deed=download]");
-    download.hidden = !links?.video;
+    const link = this.find("[data-deed=download]");
+    link.hidden = !links?.video;
     if (links?.video) {
-      download.href = links.video;
-      download.download = words.fileName(this.video);
+      link.href = links.video;
     }
+    this.find("[data-deed=edit]").hidden = this.video.status !== "failed";
     this.find("[data-deed=again]").hidden = this.video.status !== "completed";
     this.find("[data-deed=cancel]").hidden = this.ended;
     this.find("[data-deed=delete]").hidden = !this.ended;
   }
 
   #load() {
+    if (!this.video.links?.video) {
+      return;
+    }
     const { video, thumbnail } = this.video.links;
     this.player.poster = thumbnail ?? "";
     this.player.preload = thumbnail ? "none" : "metadata";
@@ -152,6 +165,7 @@ export class Card {
   async #reload() {
     if (Date.now() - this.loadedAt < brokenMillis) {
       show(this.find(".trouble"), "The video could not be loaded.");
+      await this.#explainFailure();
       return;
     }
     const { currentTime, paused } = this.player;
@@ -177,10 +191,19 @@ export class Card {
     }
   }
 
+  /** explainFailure looks at the video again after an action on it has failed. If it was deleted, the page says so, because its card is gone. */
+  async #explainFailure() {
+    await this.refresh();
+    if (!this.element.isConnected) {
+      this.page.notify(`This video has been deleted: ${this.video.prompt.slice(0, 80)}`);
+    }
+  }
+
   #clicked(event) {
     const button = event.target.closest("[data-deed]");
     const deeds = {
-      download: () => this.#download(event),
+      download: () => this.#download(event, button),
+      edit: () => this.page.edit(this.video),
       again: () => this.#again(),
       close: () => this.#open(null),
       cancel: () => this.#cancel(button),
@@ -201,20 +224,25 @@ export class Card {
     this.find(focus ?? back).focus();
   }
 
-  async #download(event) {
-    if (Date.now() - this.seenAt < linkMillis) {
-      return;
-    }
+  /** download saves the video under a name made from its prompt. A plain link would get the server's name, and would fail silently. */
+  async #download(event, button) {
     event.preventDefault();
-    if (await this.refresh()) {
-      this.find("[data-deed=download]").click();
-    }
+    await this.#do(button, async () => {
+      button.textContent = "Downloading…";
+      const file = await download(`/v1/videos/${this.video.id}/content`).finally(() => { button.textContent = "Download"; });
+      const link = document.createElement("a");
+      link.href = URL.createObjectURL(file);
+      link.download = words.fileName(this.video);
+      link.click();
+      setTimeout(() => URL.revokeObjectURL(link.href), saveMillis);
+    });
   }
 
   #again() {
     const form = this.find("form");
     if (!this.canRepeat) {
       this.canRepeat = true;
+      form.addEventListener("input", () => show(form.querySelector(".error"), ""));
       submits(form, {
         request: () => ({ path: `/v1/videos/${this.video.id}/remix`, body: { prompt: form.elements.prompt.value } }),
         refused: (err) => show(form.querySelector(".error"), err ? words.sentence(err.message) : ""),
@@ -250,8 +278,8 @@ export class Card {
     try {
       await deed();
     } catch (err) {
-      await this.refresh(); // it may be another one by now
       show(this.find(".trouble"), words.sentence(err.message));
+      await this.#explainFailure();
     } finally {
       button.ariaDisabled = "false";
       if (!button.checkVisibility()) {

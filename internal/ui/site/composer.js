@@ -17,6 +17,8 @@ const inputs = new InputFields(document.getElementById("inputs"));
 const estimate = new Estimate(document.getElementById("estimate"));
 let models = [];
 let pickedSize = "";
+/** The last video that this form created, as {id, images}. images holds the files that it was sent with, by field name. */
+let lastSent = null;
 
 const model = () => models.find((m) => m.id === fields.model.value);
 const firstFrame = () => !picture.hidden && fields.input_reference.files[0];
@@ -27,6 +29,7 @@ export async function compose(made) {
     request,
     refused,
     made(video) {
+      lastSent = { id: video.id, images: Object.entries(wish()).filter(([, value]) => value instanceof File) };
       fields.prompt.value = "";
       inputs.clearImages();
       dropPicture();
@@ -37,7 +40,11 @@ export async function compose(made) {
     },
   });
   form.addEventListener("input", changed);
-  fields.model.addEventListener("change", offer);
+  form.addEventListener("input", ({ target }) => clearError(target));
+  fields.model.addEventListener("change", () => {
+    refused(null); // the errors were about another model's limits
+    offer();
+  });
   fields.size.addEventListener("input", () => { pickedSize = fields.size.value; });
   fields.input_reference.addEventListener("input", showPicture);
   picture.querySelector("button").addEventListener("click", dropPicture);
@@ -58,6 +65,46 @@ export async function compose(made) {
   button.disabled = false;
   fill(fields.model, models.map((m) => m.id), (id) => id);
   offer();
+}
+
+/** edit puts the request of a video that failed back into the form. Only the last video's images are still at hand. */
+export function edit(video) {
+  refused(null);
+  const name = [video.model, video.model_version].find((id) => models.some((m) => m.id === id));
+  if (name && name !== fields.model.value) {
+    fields.model.value = name;
+    offer();
+  }
+  for (const [field, file] of lastSent?.id === video.id ? lastSent.images : []) {
+    const files = new DataTransfer();
+    files.items.add(file);
+    setField(field, { files: files.files });
+  }
+  const { prompt, size, seconds, tier, fps } = video;
+  for (const [field, value] of Object.entries({ ...video.inputs, prompt, size, seconds, tier, fps })) {
+    setField(field, { value: String(value) });
+  }
+  fields.prompt.focus();
+}
+
+/** setField changes a control as a user would. It does nothing if the form lacks the control, or a menu lacks the value. */
+function setField(name, properties) {
+  const control = fields.namedItem(name);
+  if (!control || control.options && ![...control.options].some((option) => option.value === properties.value)) {
+    return;
+  }
+  Object.assign(control, properties);
+  control.dispatchEvent(new Event("input", { bubbles: true }));
+}
+
+/** rejected returns the last request to the form if moderation has refused it, unless the user has begun another. */
+export function rejected(video) {
+  if (lastSent?.id !== video.id || fields.prompt.value !== "") {
+    return;
+  }
+  edit(video);
+  const param = video.error?.code === "moderation.input.image" ? "input_reference" : "prompt";
+  refused({ message: words.failure(video), param });
 }
 
 /** fill offers values, and keeps the chosen one if it is among them. */
@@ -119,6 +166,16 @@ function refused(err) {
   }
 }
 
+/** clearError takes away the error of a field that is being corrected, and the one that is about the whole request. */
+function clearError(field) {
+  field.removeAttribute("aria-invalid");
+  for (const place of [document.getElementById(`${field.id}-error`), models.length > 0 && document.getElementById("composer-error")]) {
+    if (place) {
+      show(place, "");
+    }
+  }
+}
+
 function changed() {
   const room = model()?.max_prompt_bytes;
   const length = encoder.encode(fields.prompt.value).length;
@@ -141,6 +198,5 @@ function showPicture() {
 
 function dropPicture() {
   fields.input_reference.value = "";
-  showPicture();
-  form.dispatchEvent(new Event("input"));
+  fields.input_reference.dispatchEvent(new Event("input", { bubbles: true }));
 }

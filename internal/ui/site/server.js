@@ -89,6 +89,14 @@ export async function ask(method, path, { body, key, signal } = {}) {
   });
 }
 
+/** download returns a file as a Blob. A large file may take long, so there is no time limit. */
+export async function download(path) {
+  const answer = await reach(path, { millis: 0 });
+  return answer.blob().catch(() => {
+    throw new Refusal("The download was interrupted.");
+  });
+}
+
 /** events yields those of a stream as {id, data}, from the one after `last`. It ends with the stream, and fails in long silence. */
 export async function* events(path, { last, signal }) {
   const stop = new AbortController();

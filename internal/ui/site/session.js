@@ -1,11 +1,12 @@
 // Signing in and out, and whose videos the page shows.
 
-import { ask, insist, onTokenRefused, pause } from "./server.js";
+import { connection } from "./connection.js";
+import { watchAgent } from "./heartbeat.js";
+import { ask, hurry, insist, onTokenRefused } from "./server.js";
 import { show } from "./submission.js";
 import { restart, token } from "./token.js";
 import { sentence } from "./words.js";
 
-const checkMillis = 3_000;
 const identityPath = "/v1/console/identity";
 const refusedKey = "gangd-token-refused"; // carries the reason for a sign-out across the restart
 const invalidToken = "This token is not valid: it may be mistyped, revoked or expired.";
@@ -13,7 +14,6 @@ const invalidToken = "This token is not valid: it may be mistyped, revoked or ex
 const form = document.getElementById("token");
 const secret = document.getElementById("secret");
 const account = document.getElementById("account");
-const connection = document.getElementById("connection");
 
 /** Waits for a token that may use videos, and returns its description. From then on, a refusal restarts the page. */
 export async function signIn() {
@@ -33,9 +33,12 @@ export async function signIn() {
     sessionStorage.setItem(refusedKey, "true");
     signOut();
   });
-  if (identity.id) {
-    watchToken();
-  }
+  watchAgent(checkToken, (responding) => {
+    connection.setResponding(responding);
+    if (responding) {
+      hurry();
+    }
+  });
   return identity;
 }
 
@@ -46,12 +49,8 @@ function signOut() {
 
 /** Returns the description of the tab's token, or else the problem with it. It forgets a token that is not valid. */
 async function identify() {
-  const waiting = (err) => {
-    connection.querySelector("span").textContent = sentence(err.message);
-    connection.hidden = false;
-  };
   try {
-    return { identity: await insist(() => ask("GET", identityPath), { tries: Infinity, waiting }) };
+    return { identity: await insist(() => ask("GET", identityPath), { tries: Infinity, waiting: connection.failed }) };
   } catch (err) {
     if (err.status !== 401) {
       return { problem: sentence(err.message) };
@@ -60,7 +59,7 @@ async function identify() {
     token.clear();
     return { problem };
   } finally {
-    connection.hidden = true;
+    connection.restored();
   }
 }
 
@@ -96,10 +95,15 @@ function showAccount(identity) {
   }
 }
 
-/** Notices a revocation within seconds, although an idle list is requested much less often. */
-async function watchToken() {
-  while (!token.signal.aborted) {
-    await pause(checkMillis);
-    await ask("GET", identityPath).catch((err) => err.status === 403 && restart()); // the list reports an outage
+/** Notices a revocation within seconds, although an idle list is requested less often. Returns whether the server responded. */
+async function checkToken() {
+  try {
+    await ask("GET", identityPath);
+    return true;
+  } catch (err) {
+    if (err.status === 403) {
+      restart();
+    }
+    return err.status > 0;
   }
 }

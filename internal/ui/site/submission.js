@@ -1,7 +1,7 @@
 // A form whose wish is granted once, however often it has to be sent.
 
+import { RetryNote } from "./retry-note.js";
 import { ask, insist } from "./server.js";
-import { duration } from "./words.js";
 
 const maxTries = 40; // about 20 minutes
 
@@ -25,6 +25,7 @@ function newKey() {
 export function submits(form, { request, made, refused }) {
   const fields = form.querySelector("fieldset");
   const waiting = form.querySelector(".waiting");
+  const note = new RetryNote(waiting);
   let key = "";
   let sending = null;
 
@@ -48,9 +49,9 @@ export function submits(form, { request, made, refused }) {
     fields.disabled = true;
     form.ariaBusy = "true";
     refused(null);
-    const [video, err] = await send(path, { body, key, signal }, waiting);
+    const [video, err] = await send(path, { body, key, signal }, note);
     sending = null;
-    waiting.hidden = true;
+    note.hide();
     fields.disabled = false;
     form.ariaBusy = "false";
     if (err) {
@@ -66,11 +67,8 @@ export function submits(form, { request, made, refused }) {
 }
 
 /** send insists on an answer, and says while it waits for one. It returns the video, or else an error. */
-async function send(path, { body, key, signal }, waiting) {
-  const say = (err, millis) => {
-    waiting.querySelector("span").textContent = `${err.message} Retrying in ${duration(millis / 1000)}.`;
-    waiting.hidden = false;
-  };
+async function send(path, { body, key, signal }, note) {
+  const say = (err, millis) => note.show(err.message, millis);
   try {
     return [await insist(() => ask("POST", path, { body, key, signal }), { signal, tries: maxTries, waiting: say })];
   } catch (err) {

@@ -1,22 +1,23 @@
 // The list of videos, and how the page follows those that are not done.
 
 import { Card } from "./card.js";
+import { connection } from "./connection.js";
 import { ask, events, hurry, pause, pauseMillis } from "./server.js";
 import { show } from "./submission.js";
-import { duration, sentence } from "./words.js";
+import { sentence } from "./words.js";
 
 const pageSize = 20;
 const maxPageSize = 100;
 const maxStreams = 4; // a browser has six connections for a server on HTTP/1.1
 const maxSingleLooks = 4;
 const liveMillis = 3_000;
-const idleMillis = 30_000;
+const idleMillis = 10_000;
 const tickMillis = 1_000;
 const streamAgainMillis = 10_000;
 
 const list = document.getElementById("videos");
 const more = document.getElementById("more");
-const connection = document.getElementById("connection");
+const notice = document.getElementById("notice");
 const empty = document.getElementById("empty");
 const news = document.getElementById("news");
 
@@ -30,7 +31,17 @@ let begun = false;
 const page = {
   showsTenants: false,
 
+  /** edit and rejected are the composer's, which follow sets. */
+  edit() {},
+  rejected() {},
+
   say(text) { news.textContent = text; },
+
+  /** notify shows a text above the list, until it is dismissed. */
+  notify(text) {
+    notice.querySelector("span").textContent = text;
+    notice.hidden = false;
+  },
 
   /** made shows a new video. */
   made(video) {
@@ -72,8 +83,10 @@ function add(video, after) {
 }
 
 /** follow keeps the list true for as long as the page is open. `showsTenants` is for a token that sees those of all tenants. */
-export async function follow({ showsTenants }) {
-  page.showsTenants = showsTenants;
+export async function follow({ showsTenants, edit, rejected }) {
+  Object.assign(page, { showsTenants, edit, rejected });
+  notice.querySelector("button").addEventListener("click", () => { notice.hidden = true; });
+  addEventListener("focus", hurry); // the user may have changed the videos in another window
   more.querySelector("button").addEventListener("click", showEarlier);
   document.addEventListener("visibilitychange", () => {
     // Pages in the background would take the connections of the one that is looked at.
@@ -89,20 +102,15 @@ export async function follow({ showsTenants }) {
         millis = live().length > 0 ? liveMillis : idleMillis;
       } catch (err) {
         millis = Math.max(err.waitMillis ?? 0, pauseMillis(failures++));
-        lost(err, millis);
+        connection.failed(err, millis);
       }
     }
     await pause(millis);
   }
 }
 
-function lost(err, millis) {
-  connection.querySelector("span").textContent = `${sentence(err.message)} Retrying in ${duration(millis / 1000)}.`;
-  connection.hidden = false;
-}
-
 function reached() {
-  connection.hidden = true;
+  connection.restored();
   if (failures > 0) {
     failures = 0;
     hurry();
@@ -111,7 +119,7 @@ function reached() {
 
 const live = () => [...cards.values()].filter((card) => !card.ended);
 
-/** look asks for the newest videos, as far down as one is live that has no stream. */
+/** look asks for the newest videos, as far down as one is live that has no stream. It then asks for some of the others singly. */
 async function look() {
   const due = live().filter((card) => !streams.has(card.video.id));
   const order = [...list.children];
@@ -125,9 +133,19 @@ async function look() {
   take(found);
 
   const listed = new Set(found.data.map((video) => video.id));
-  const missed = due.filter((card) => !listed.has(card.video.id)).sort((a, b) => a.seenAt - b.seenAt);
-  await Promise.all(missed.slice(0, maxSingleLooks).map((card) => card.refresh()));
+  const unlisted = [...cards.values()].filter((card) => !listed.has(card.video.id)).sort((a, b) => a.seenAt - b.seenAt);
+  const oldest = found.has_more ? found.data.at(-1)?.created_at : 0;
+  const missing = unlisted.filter((card) => card.video.created_at >= oldest); // probably deleted, which only a 404 confirms
+  const older = unlisted.filter((card) => !missing.includes(card));
+  const olderLive = older.filter((card) => due.includes(card)).slice(0, maxSingleLooks);
+  const olderEnded = older.filter((card) => card.ended && isInView(card)).slice(0, maxSingleLooks);
+  await Promise.all([...missing.slice(0, pageSize), ...olderLive, ...olderEnded].map((card) => card.refresh()));
   openStreams();
+}
+
+function isInView(card) {
+  const { top, bottom } = card.element.getBoundingClientRect();
+  return bottom > 0 && top < innerHeight;
 }
 
 /** take brings the list in line with the newest videos. */

@@ -37,7 +37,17 @@ export function stage(video) {
 }
 
 /** failure is why a video that has ended failed. For a cancelled one, the stage says it already. */
-export const failure = (video) => (video.stage === "cancelled" ? "" : sentence(video.error?.message ?? ""));
+export function failure({ stage: finalStage, error, moderation = [] }) {
+  if (finalStage === "cancelled") {
+    return "";
+  }
+  const categories = [...new Set(moderation.flatMap((verdict) => (verdict.flagged && verdict.categories) || []))];
+  const flagged = categories.length > 0 ? ` ${categories.length === 1 ? "Category" : "Categories"}: ${categories.join(", ")}.` : "";
+  return sentence(error?.message ?? "") + flagged;
+}
+
+/** ignored names the fields of a video's request that had no effect. */
+export const ignored = ({ ignored_fields: fields = [] }) => (fields.length > 0 ? `Ignored ${fields.length === 1 ? "field" : "fields"}: ${fields.join(", ")}.` : "");
 
 /** sentence begins and ends as one: the server's words stand alone here. */
 export function sentence(text) {

@@ -78,7 +78,7 @@ func Card(prompt string) string {
 	return fmt.Sprintf(`[...document.querySelectorAll("#videos > li")].find((li) => li.querySelector(".prompt").textContent === %q)`, prompt)
 }
 
-// Press waits for a card's button to be visible, and clicks it. action is download, again, cancel, delete, sure,
+// Press waits for a card's button to be visible, and clicks it. action is download, again, edit, cancel, delete, sure,
 // keep or close.
 func Press(prompt, action string) Action {
 	button := fmt.Sprintf(`%s?.querySelector("[data-deed=%s]")`, Card(prompt), action)
