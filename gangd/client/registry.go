@@ -89,6 +89,8 @@ type Rollout struct {
 	Waiting string `json:"waiting,omitempty" jsonschema:"What the rollout is waiting for"`
 	Reason  string `json:"reason,omitempty" jsonschema:"Why the rollout halted. Tenants do not see it"`
 	Started int64  `json:"started_ms,omitempty" jsonschema:"Unix milliseconds"`
+
+	Results *RolloutResults `json:"results,omitempty" jsonschema:"How each version has done since the rollout began. Omitted for tenants, and for images"`
 }
 
 // PrefetchRequest selects a version and the nodes that download it.

@@ -73,6 +73,9 @@ type checkup struct {
 	classifierFindings []client.Finding
 	// modelFindings and modelWarnings are about the GPU counts of video models.
 	modelFindings, modelWarnings []client.Finding
+
+	models                           rolloutSource // nil if the checkup runs outside an agent
+	rolloutFindings, rolloutWarnings []client.Finding
 }
 
 // run runs all checks. If fix is set, it also repairs the problems that are safe to repair.
@@ -108,8 +111,8 @@ func (c *checkup) run(ctx context.Context, version string, fix bool) (client.Rep
 		selfTestErr := <-selfTestResult
 		checkValidation(&report, selfTestErr, c.decoders, c.validation)
 	}
-	report.Findings = append(report.Findings, c.modelFindings...)
-	report.Warnings = append(report.Warnings, c.modelWarnings...)
+	report.Findings = append(report.Findings, slices.Concat(c.modelFindings, c.rolloutFindings)...)
+	report.Warnings = append(report.Warnings, slices.Concat(c.modelWarnings, c.rolloutWarnings)...)
 	if fix {
 		repairCtx, cancel := context.WithTimeout(ctx, repairTimeout)
 		defer cancel()
@@ -126,7 +129,7 @@ func (c *checkup) run(ctx context.Context, version string, fix bool) (client.Rep
 
 // runDoctor implements api.Doctor.
 func (a *agent) runDoctor(ctx context.Context, fix bool) (client.Report, error) {
-	c := &checkup{cfg: a.reloader.config().Agent, loop: a.loop, consul: a.store, nomad: a.nomad.Uncached(), blobs: a.blobs}
+	c := &checkup{cfg: a.reloader.config().Agent, loop: a.loop, consul: a.store, nomad: a.nomad.Uncached(), blobs: a.blobs, models: a.models}
 	c.operatorsOnly = a.guards.gate != nil && !a.guards.gate.AdmitsTenants() && !isShared(c.cfg)
 	if a.videos != nil {
 		c.getVideo = a.videos.Video
@@ -192,6 +195,9 @@ func (c *checkup) checkServices(ctx context.Context, census *coordinator.Census)
 	checks.Go(func() { c.facts.Credentials = newCredentialWatch(c.cfg, c.consul, c.nomad).agentCredentials(ctx) })
 	if census != nil && c.cfg.Videos != nil {
 		checks.Go(func() { c.modelFindings, c.modelWarnings = checkModelSizes(ctx, c.loop, c.cfg.Videos.Catalog.Models) })
+	}
+	if census != nil && c.models != nil {
+		checks.Go(func() { c.rolloutFindings, c.rolloutWarnings = checkRollouts(ctx, c.models) })
 	}
 	if c.facts.Blob.Err == nil {
 		checks.Go(func() { c.checkBlobs(ctx, census) })

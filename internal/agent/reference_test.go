@@ -59,7 +59,7 @@ Each agent reports these about itself. The video metrics need a ~videos~ block.
 func TestReference_IsCurrent(t *testing.T) {
 	cluster, own := &metricTable{t: t}, &metricTable{t: t}
 	_, err := api.New(api.Options{Registry: own, Log: hclog.NewNullLogger()})
-	err = errors.Join(err, leader.NewMetrics().Register(cluster), service.NewMetrics().Register(own))
+	err = errors.Join(err, leader.NewMetrics().Register(cluster), cluster.Register(rolloutMetrics{}), service.NewMetrics().Register(own))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -22,7 +22,9 @@ import (
 // versions of submissions.
 func (a *agent) addModelRegistry(loop *leader.LoopConfig, log hclog.Logger) *registry.Registry {
 	port := registryPort{a}
-	models := registry.New(registry.Config{Load: port.load, Blobs: a.blobs, Cluster: port, SharedDir: a.nomad.CheckpointDir, Log: log})
+	counters := []registry.ResultCounter{port.gangResults}
+	models := registry.New(registry.Config{Load: port.load, Blobs: a.blobs, Cluster: port, SharedDir: a.nomad.CheckpointDir, Log: log, Counters: counters})
+	a.models = models
 	runOtherServices := loop.WhileLeading
 	loop.Pinner = models
 	loop.Images = models
@@ -47,6 +49,10 @@ func (p registryPort) load(ctx context.Context, prefix string) (map[string][]byt
 		records[kv.Key] = kv.Value
 	}
 	return records, err
+}
+
+func (p registryPort) gangResults(ctx context.Context, name string, started int64) (map[string]catalog.Results, error) {
+	return p.agent.loop.RolloutResults(ctx, name, started)
 }
 
 // Prefetch implements registry.Cluster.

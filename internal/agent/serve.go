@@ -140,6 +140,7 @@ type agent struct {
 	loop    *leader.Loop
 	link    *link.Server
 	http    *api.Server
+	models  rolloutSource
 	videos  *videoService // nil if the configuration has no videos block
 	// webhooks is shared with videos, if the video service is enabled.
 	webhooks webhookService
@@ -217,6 +218,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, client *nomad.Client, lane
 	addHandleService(&loop, handles)
 	a.loop = leader.NewLoop(loop)
 	registry.MustRegister(a.collectors()...)
+	registry.MustRegister(rolloutMetrics{models: models, leading: a.loop.Leading})
 	if err := loop.Metrics.Register(registry); err != nil {
 		return nil, err
 	}

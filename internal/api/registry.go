@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
@@ -31,6 +30,7 @@ type ModelRegistry interface {
 	PushFromRun(ctx context.Context, push catalog.RunPush) (catalog.RunPushStatus, error)
 	List(ctx context.Context) ([]catalog.Model, error)
 	Status(ctx context.Context, name string) (catalog.Status, error)
+	Compare(ctx context.Context, m catalog.Model) (*catalog.Comparison, error)
 	Prefetch(ctx context.Context, name, version string, nodes []string, count int) error
 	Remove(ctx context.Context, name, version string) error
 	StartRollout(ctx context.Context, name string, rollout catalog.Rollout) error
@@ -146,20 +146,35 @@ func (a registryAPI) publish(w http.ResponseWriter, r *http.Request) error {
 
 func (a registryAPI) list(w http.ResponseWriter, r *http.Request) error {
 	models, err := a.models.List(r.Context())
-	models = slices.DeleteFunc(models, func(m catalog.Model) bool { return isHiddenFrom(rest.InfoOf(r).Caller, m) })
-	if rest.InfoOf(r).Caller.Role == auth.Tenant {
-		for i := range models {
-			models[i].Rollout.Reason = "" // it can quote the error of another tenant's video
-		}
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		views := []client.RegistryModel{}
-		for _, m := range models {
-			views = append(views, redactRuns(rest.InfoOf(r).Caller, registryModelView(m)))
+	caller := rest.InfoOf(r).Caller
+	views := []client.RegistryModel{}
+	for _, m := range models {
+		if isHiddenFrom(caller, m) {
+			continue
 		}
-		rest.WriteJSON(w, http.StatusOK, client.Registry{Models: views, Imports: a.visibleImports(r)})
+		view, err := a.listEntry(r.Context(), caller, m)
+		if err != nil {
+			return err
+		}
+		views = append(views, redactRuns(caller, view))
 	}
-	return err
+	rest.WriteJSON(w, http.StatusOK, client.Registry{Models: views, Imports: a.visibleImports(r)})
+	return nil
+}
+
+// listEntry returns what the caller may see of a model. A rollout's results and the reason for its halt describe the
+// requests of all tenants, so a tenant gets neither.
+func (a registryAPI) listEntry(ctx context.Context, caller auth.Token, m catalog.Model) (client.RegistryModel, error) {
+	if caller.Role == auth.Tenant {
+		m.Rollout.Reason = ""
+		return registryModelView(m), nil
+	}
+	view := registryModelView(m)
+	err := a.addResults(ctx, &view, m)
+	return view, err
 }
 
 // visibleImports returns the image imports that the caller may see.
@@ -182,10 +197,15 @@ func (a registryAPI) getStatus(w http.ResponseWriter, r *http.Request) error {
 		return fmt.Errorf("model %.300q is %w", name, catalog.ErrNotFound)
 	}
 	status, err := a.models.Status(r.Context(), r.PathValue("name"))
-	if err == nil {
-		rest.WriteJSON(w, http.StatusOK, redactRuns(rest.InfoOf(r).Caller, registryStatusView(status)))
+	if err != nil {
+		return err
 	}
-	return err
+	view := registryStatusView(status)
+	if err := a.addResults(r.Context(), &view, status.Model); err != nil {
+		return err
+	}
+	rest.WriteJSON(w, http.StatusOK, redactRuns(rest.InfoOf(r).Caller, view))
+	return nil
 }
 
 // respondWithStatus responds to a change of a model. It returns err if the change failed, and otherwise sends the

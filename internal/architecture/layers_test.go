@@ -38,7 +38,7 @@ var layers = []layer{
 	}},
 	{name: "warm-ups", pure: true, uses: []string{"model", "scheduler"}, values: apiTypes, packages: []string{"coordinator/warmups"}},
 	{name: "coordinator", pure: true, uses: []string{"model", "queries", "scheduler", "warm-ups"}, values: apiTypes, libraries: []string{"github.com/tidwall/btree", "golang.org/x/time/rate"}, packages: []string{
-		"coordinator", "coordinator/failure", "coordinator/goodput", "coordinator/health", "coordinator/ledger", "coordinator/nodes", "coordinator/pools",
+		"coordinator", "coordinator/failure", "coordinator/goodput", "coordinator/health", "coordinator/ledger", "coordinator/nodes", "coordinator/outcomes", "coordinator/pools",
 		"coordinator/rankhealth", "coordinator/telemetry", "coordinator/timings", "coordinator/tokenstore", "coordinator/userids", "coordinator/writeset",
 		"coordinator/autoscale", "coordinator/blockedjobs", "coordinator/caches", "coordinator/checkpoints", "coordinator/checks", "coordinator/estimates", "coordinator/feed",
 		"coordinator/gangs", "coordinator/lanes", "coordinator/liveness", "coordinator/maintenance", "coordinator/msg", "coordinator/nodesets", "coordinator/recovery",

@@ -20,6 +20,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/nodes"
 	"github.com/gangd/gangd/internal/coordinator/nodesets"
+	"github.com/gangd/gangd/internal/coordinator/outcomes"
 	"github.com/gangd/gangd/internal/coordinator/retention"
 	"github.com/gangd/gangd/internal/coordinator/stats"
 	"github.com/gangd/gangd/internal/coordinator/step"
@@ -75,6 +76,7 @@ type Core struct {
 	warmups       *warmupAdapter
 	forecasts     *view.Forecasts
 	drains        *drainGuard
+	outcomes      *outcomes.Counter
 
 	// restoredAt is when this term loaded its records from Consul.
 	restoredAt time.Time
@@ -234,6 +236,7 @@ func (c *Core) dispatch(in msg.Input) {
 			c.step.Notify(id)
 		}
 	case msg.ModelsDeclared:
+		c.outcomes.Declare(in.Models)
 		c.warmups.planner.Declare(in.Declaration)
 		c.step.Reply(in.Reply, nil)
 	case msg.WarmupsSubmitted:

@@ -29,6 +29,7 @@ func (c *Core) restore(in msg.Restored) {
 	c.userIDs.Restore(in.UserIDs)
 	c.ledger.Restore(in.Accounts, in.Months)
 	c.estimator.Restore(in.Timings)
+	c.outcomes.Restore(in.Outcomes)
 	// If two lanes claim the same GPU, the lane that took it later holds it.
 	slices.SortStableFunc(in.Lanes, func(a, b *gang.Lane) int { return cmp.Compare(a.Held, b.Held) })
 	for _, rec := range in.Lanes {

@@ -15,6 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/liveness"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/nodes"
+	"github.com/gangd/gangd/internal/coordinator/outcomes"
 	"github.com/gangd/gangd/internal/coordinator/retention"
 	"github.com/gangd/gangd/internal/coordinator/stats"
 	"github.com/gangd/gangd/internal/coordinator/step"
@@ -42,6 +43,7 @@ type stopper struct {
 	retention   *retention.Archiver
 	reclaims    *autoscale.Reclaims
 	warmups     *warmupAdapter
+	outcomes    *outcomes.Counter
 }
 
 // stop ends a gang's current attempt, and moves the gang to the state next. From Preempting and Recovering, the gang
@@ -278,6 +280,7 @@ func (st *stopper) end(g *gangs.Gang, outcome gang.State, why string) {
 		st.gangs.WithdrawStop(g)
 		st.queue.WaiveWriters(g)
 		st.stats.RecordEnd(g)
+		st.outcomes.Count(endingOf(g))
 		st.retention.Add(g)
 		st.warmups.handleGangEnd(g)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/maintenance"
 	"github.com/gangd/gangd/internal/coordinator/nodes"
 	"github.com/gangd/gangd/internal/coordinator/nodesets"
+	"github.com/gangd/gangd/internal/coordinator/outcomes"
 	"github.com/gangd/gangd/internal/coordinator/retention"
 	"github.com/gangd/gangd/internal/coordinator/stats"
 	"github.com/gangd/gangd/internal/coordinator/step"
@@ -57,6 +58,7 @@ func (c *Core) createComponents() {
 	c.ledger = ledger.New(writes, cfg.Rules.HalfLife)
 	c.tokens = tokenstore.New(writes)
 	c.userIDs = userids.New(writes)
+	c.outcomes = outcomes.New(writes)
 	c.gate = health.NewGate(writes, cfg.RequiredCheck.On)
 	c.nodes = nodes.New(len(cfg.Rules.Levels), c.nodeHooks())
 	c.templates = templates.New(c.step)
@@ -102,6 +104,7 @@ func (c *Core) connect() {
 		step: c.step, engine: c.engine, gangs: c.gangs, queue: c.queue, lanes: c.lanes, checkpoints: c.checkpoints,
 		results: c.results, nodes: c.nodes, probes: c.probes, liveness: c.liveness, health: c.health, disks: c.disks,
 		stats: c.stats, pools: c.pools, estimator: c.estimator, retention: c.retention, reclaims: c.reclaims, warmups: c.warmups,
+		outcomes: c.outcomes,
 	}
 	c.launcher = &launcher{
 		cfg: c.cfg, step: c.step, engine: c.engine, gangs: c.gangs, queue: c.queue, lanes: c.lanes, checkpoints: c.checkpoints,

@@ -85,6 +85,16 @@ func consoleResponses() map[string]any {
 		"/v1/registry/models": client.Registry{Models: []client.RegistryModel{{
 			Name: "wan", Current: "aaaa", Versions: []client.ModelVersion{{Digest: "aaaa", Bytes: 3 << 30}},
 			Rollout: &client.Rollout{RolloutRequest: client.RolloutRequest{Version: "bbbb", Percent: 25}, Phase: client.RolloutServing},
+		}, {
+			Name: "ltx-video", Current: "3f9c0a1b77de", Versions: []client.ModelVersion{{Digest: "3f9c0a1b77de"}},
+			Rollout: &client.Rollout{
+				RolloutRequest: client.RolloutRequest{Version: "b184c2d09e11"}, Phase: client.RolloutHalted, Reason: "its videos are black",
+				Results: &client.RolloutResults{
+					Current:   client.VersionResults{Requests: 40, Succeeded: 39, Blocked: 1},
+					Candidate: client.VersionResults{Requests: 8, Succeeded: 2, Failed: 6, Causes: map[string]int64{"invalid_output": 6}, RenderedAgain: 6},
+					Times:     []client.WorkTime{{Unit: "megapixel_step", Current: 0.0412, Candidate: 0.0515, Ratio: 1.25}},
+				},
+			},
 		}}},
 	}
 }
@@ -140,6 +150,8 @@ func TestConsole_ShowsRareClusterStates(t *testing.T) {
 	step("node-parking", 0, uitest.Click("tbody", "node-50"), uitest.Shows("[data-key=Parking]", "128 GiB of 512 GiB"), uitest.Shows("[data-key=Parking]", "mochi loading"))
 	step("organizations", 0, uitest.Click("nav", "Shares"), uitest.Shows("[data-key=Organizations]", "320"), uitest.Shows("[data-key=film]", "studio"))
 	step("rollout", 0, uitest.Click("nav", "Models"), uitest.Shows("[data-key=Rollouts]", "25%"), uitest.Shows("[data-key=Registry]", "3 GiB"))
+	step("halted", 0, uitest.Shows(".notice", "its videos are black"), uitest.Shows(".notice", "gangd model rollback ltx-video"), uitest.Shows(".badge.bad", "halted"),
+		uitest.Shows("tr", "invalid_output"), uitest.Shows("td", "6 (75%)"), uitest.Shows("td", "0.0515s (1.25×)"))
 	step("model-parking", 0, uitest.Shows("[data-key=Parking]", "12 lanes"), uitest.Shows("[data-key=ltx]", "460 GiB"))
 	step("pools", 0, uitest.Click("nav", "Cost"), uitest.Shows("[data-key=h100]", "10 / 20"), uitest.Shows("[data-key=Pools]", "1,179.60 per hour"))
 	step("video-search", 0, uitest.Click("nav", "Gangs"), uitest.Type("[type=search]", queuedVideo), uitest.Click("tbody", queuedGang))

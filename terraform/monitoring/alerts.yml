@@ -230,6 +230,15 @@ groups:
           summary: Weight downloads keep failing with {{ $labels.code }}.
           runbook: docs/operate/runbooks.md#gangdweightdownloadsfailing
 
+      - alert: GangdRolloutHalted
+        expr: max by (job, model, version) (gangd_rollout_halted) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: The rollout of version {{ $labels.version }} of {{ $labels.model }} has halted.
+          runbook: docs/operate/runbooks.md#gangdrollouthalted
+
       - alert: GangdPoolNodesOverdue
         expr: max by (job, pool) (gangd_pool_overdue_nodes) > 0
         for: 15m

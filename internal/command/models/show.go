@@ -40,9 +40,13 @@ func (c *modelCall) show(response any) int {
 	case client.Registry:
 		c.showRegistry(r)
 		imageimport.Show(c.t, r.Imports)
+		for _, m := range r.Models {
+			c.showHalt(m)
+		}
 	case client.RegistryModel:
 		c.showModel(r)
 		c.showSources(r)
+		c.showHalt(r)
 	}
 	return exit.OK
 }
@@ -64,7 +68,8 @@ func (c *modelCall) showRegistry(r client.Registry) {
 
 func (c *modelCall) showModel(m client.RegistryModel) {
 	fmt.Fprintln(c.t.Out, display.KeyValues([][2]string{{"Name", m.Name}, {"Current", view.ShortDigest(m.Current)}, {"Rollout", rolloutText(m.Rollout)}}))
-	versions := [][]string{{"Version", "Role", "Size", "Nodes", "Downloading", "Failed", "Lanes", "Gangs", "Videos", "Parked"}}
+	c.showResults(m)
+	versions := [][]string{{"Version", "Role", "Size", "Nodes", "Downloading", "Download errors", "Lanes", "Gangs", "Videos", "Parked"}}
 	downloads := [][]string{{"Node", "Version", "State", "Done", "Source", "Reason"}}
 	for _, v := range slices.Backward(m.Versions) {
 		u := v.Usage
@@ -97,6 +102,8 @@ func versionRole(m client.RegistryModel, v client.ModelVersion) string {
 		return ""
 	case v.Digest == m.Current:
 		return "current"
+	case m.Rollout != nil && v.Digest == m.Rollout.Version && m.Rollout.Phase == client.RolloutHalted:
+		return "halted"
 	case m.Rollout != nil && v.Digest == m.Rollout.Version:
 		return "candidate"
 	case v.Digest == m.Previous:
@@ -108,6 +115,9 @@ func versionRole(m client.RegistryModel, v client.ModelVersion) string {
 func rolloutText(r *client.Rollout) string {
 	if r == nil {
 		return "none"
+	}
+	if r.Phase == client.RolloutHalted {
+		return view.ShortDigest(r.Version) + ", halted"
 	}
 	text := fmt.Sprintf("%s at %d%%, %s", view.ShortDigest(r.Version), r.Percent, r.Phase)
 	if r.Waiting != "" {

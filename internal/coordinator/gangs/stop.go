@@ -92,6 +92,9 @@ func (t *Table) TearDownAfter(g *Gang, e msg.KeeperError) {
 	}
 }
 
+// RequestRefused reports whether the attempt ended because a runner refused the gang's request as invalid.
+func (g *Gang) RequestRefused() bool { return g.teardown == teardownRefused }
+
 // MustKillRanks reports whether a stopped gang's ranks are killed and its lanes closed, without waiting for the ranks to stop.
 func (g *Gang) MustKillRanks() bool {
 	return g.teardown == teardownKill || g.teardown != teardownYield && g.ordinary

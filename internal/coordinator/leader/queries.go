@@ -189,6 +189,11 @@ func (l *Loop) Warmth(ctx context.Context, model string) (catalog.Warmth, error)
 	return readCore(ctx, l, func(v coordinator.View) catalog.Warmth { return v.Warmth(model) })
 }
 
+// RolloutResults returns how the gangs of a rollout have ended, by digest. It omits the gangs of videos.
+func (l *Loop) RolloutResults(ctx context.Context, model string, started int64) (map[string]catalog.Results, error) {
+	return readCore(ctx, l, func(v coordinator.View) map[string]catalog.Results { return v.RolloutResults(model, started) })
+}
+
 const reconnectPoll = 100 * time.Millisecond
 
 // Census returns the leader's inventory, or an error if this agent no longer holds the lock.

@@ -8,6 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/check"
 	"github.com/gangd/gangd/internal/coordinator/ledger"
+	"github.com/gangd/gangd/internal/coordinator/outcomes"
 	"github.com/gangd/gangd/internal/coordinator/pools"
 	"github.com/gangd/gangd/internal/coordinator/timings"
 	"github.com/gangd/gangd/internal/coordinator/userids"
@@ -49,6 +50,7 @@ type Restored struct {
 	UserIDs     []*userids.Record
 	Checks      []*check.Record
 	Pools       []*pools.Record
+	Outcomes    []*outcomes.Record
 	// Damaged are the sorted IDs of damaged gangs. Their records remain in the store, so the IDs cannot be reused.
 	Damaged []gang.ID
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/ledger"
 	"github.com/gangd/gangd/internal/coordinator/msg"
+	"github.com/gangd/gangd/internal/coordinator/outcomes"
 	"github.com/gangd/gangd/internal/coordinator/pools"
 	"github.com/gangd/gangd/internal/coordinator/timings"
 	"github.com/gangd/gangd/internal/coordinator/userids"
@@ -47,7 +48,7 @@ type Damage struct {
 // Prefixes returns the key prefixes of all records that a new leader reads.
 func Prefixes() []string {
 	return []string{partialPrefix, "gangs/", "specs/", "lanes/", "ledger/", ledger.MonthPrefix, "maintenance/", "quarantine/",
-		"tokens/", timings.Prefix, pools.Prefix, userids.Prefix, check.RecordPrefix}
+		"tokens/", timings.Prefix, pools.Prefix, userids.Prefix, check.RecordPrefix, outcomes.Prefix}
 }
 
 // Damages returns the damaged records.
@@ -125,6 +126,8 @@ func decode(kv KV) (any, error) {
 		return gang.DecodeQuarantine(kv.Key, kv.Value)
 	case "timings":
 		return timings.Decode(kv.Key, kv.Value)
+	case "rollout-gangs":
+		return outcomes.Decode(kv.Key, kv.Value)
 	case "pools":
 		return pools.Decode(kv.Key, kv.Value)
 	case "checks":
@@ -160,6 +163,8 @@ func (h *Inheritance) add(key string, value any) {
 		h.Checks = append(h.Checks, v)
 	case *userids.Record:
 		h.UserIDs = append(h.UserIDs, v)
+	case *outcomes.Record:
+		h.Outcomes = append(h.Outcomes, v)
 	case *pools.Record:
 		h.Pools = append(h.Pools, v)
 	case *gang.Lane:

@@ -16,6 +16,7 @@ type Kind int
 // can then be reconstructed from its placement.
 const (
 	Gang Kind = iota
+	Outcome
 	Account
 	Window
 	Quarantine

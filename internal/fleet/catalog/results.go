@@ -12,9 +12,10 @@ type Results struct {
 	Blocked int64 `json:"blocked,omitempty"`
 	// RenderedAgain counts the requests in Failed and Blocked that were then given to the current version.
 	RenderedAgain int64 `json:"rendered_again,omitempty"`
-	// Videos and Gangs time the successful videos and other gangs, which have different units of work.
+	// Videos, Steps and Runs time the successful requests, each in one of the Units.
 	Videos Timing `json:"videos,omitzero"`
-	Gangs  Timing `json:"gangs,omitzero"`
+	Steps  Timing `json:"steps,omitzero"`
+	Runs   Timing `json:"runs,omitzero"`
 }
 
 // Timing is an amount of work, and the GPU time that it took without loading.
@@ -36,7 +37,8 @@ func (r Results) Plus(o Results) Results {
 		Blocked:       r.Blocked + o.Blocked,
 		RenderedAgain: r.RenderedAgain + o.RenderedAgain,
 		Videos:        r.Videos.Plus(o.Videos),
-		Gangs:         r.Gangs.Plus(o.Gangs),
+		Steps:         r.Steps.Plus(o.Steps),
+		Runs:          r.Runs.Plus(o.Runs),
 	}
 	for cause, count := range o.Failed {
 		if sum.Failed == nil {

@@ -48,7 +48,9 @@ type Config struct {
 	Cluster Cluster
 	// SharedDir returns a template's checkpoint_dir, or "" if that is unknown.
 	SharedDir func(ctx context.Context, template string) string
-	Log       hclog.Logger
+	Log hclog.Logger
+	// Counters count the results of rollouts. Each request is counted by one of them.
+	Counters []ResultCounter
 }
 
 // Registry serves the requests for models and images. Any agent can store pieces, while the other methods work only

@@ -2,6 +2,7 @@ import { get } from "./api.js";
 import { h, render } from "./dom.js";
 import { bytes } from "./format.js";
 import { modelParkingCard } from "./parking.js";
+import { haltNotice, resultsCard } from "./rollout-results.js";
 import { badge, bar, card, code, empty, heading, paged, relative, table } from "./widgets.js";
 
 /** @param {string} digest */
@@ -15,8 +16,9 @@ export function modelsPage() {
     async update(summary, signal) {
       /** @type {{models: API.Model[]}} */
       const { models } = await get("/v1/registry/models", signal);
-      render(element, heading("Models"),
+      render(element, heading("Models"), models.map(haltNotice),
         card("Rollouts", rolloutTable(models) ?? empty("No rollout in progress", "Operators start one with ", code("gangd model rollout"), ".")),
+        models.map(resultsCard),
         modelParkingCard(summary.shares.parking),
         card("Registry", paged(models, (rows) => modelTable(rows, summary.now_ms) ?? empty("No models", "Operators add one with ", code("gangd model push"), "."))));
     },

@@ -75,6 +75,7 @@ declare namespace API {
   interface Video {
     id: string; stage: string; outcome: string | null; tenant: string; model_version: string; size: string; seconds: string; created_at: number;
     reason?: string; queue_position?: number; expected_start_at?: number; deadline_at?: number; deadline_at_risk?: boolean;
+    version?: string; ignored_fields?: string[];
     expected_ready_at?: number; frames_classified?: boolean; warnings?: { code: string; message: string }[];
     error: { code: string; message: string; cause?: string } | null; moderation?: { flagged: boolean; categories?: string[] }[];
   }
@@ -87,8 +88,11 @@ declare namespace API {
 
   interface Model {
     name: string; current: string; versions: { digest: string; bytes: number; pushed_ms: number }[];
-    rollout?: { version: string; percent: number; phase: string; waiting?: string };
+    rollout?: { version: string; percent: number; phase: string; waiting?: string; reason?: string; results?: RolloutResults };
   }
+  interface RolloutResults { current: VersionResults; candidate: VersionResults; times?: WorkTime[] }
+  interface VersionResults { requests: number; succeeded: number; failed: number; causes?: Record<string, number>; blocked: number; rendered_again: number }
+  interface WorkTime { unit: string; current_gpu_seconds?: number; candidate_gpu_seconds?: number; ratio?: number }
   interface Pools { pools: Pool[]; hourly_cost: number; max_hourly_cost?: number }
   interface Pool {
     name: string; gpu: string; gpus_per_node: number; spot: boolean; min: number; max: number;

@@ -8,7 +8,7 @@ const tones = {
   good: ["succeeded", "completed", "ready", "healthy", "serving"],
   busy: ["running", "launching", "finishing", "prefetching", "warming"],
   warn: ["held", "preempting", "preempted", "recovering", "stopping", "draining", "ineligible", "maintenance", "leaving", "full", "active"],
-  bad: ["failed", "down", "silent", "unknown", "unhealthy", "quarantined"],
+  bad: ["failed", "halted", "down", "silent", "unknown", "unhealthy", "quarantined"],
 };
 
 /** @param {string} state */

@@ -320,6 +320,21 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: gangd_rollout_halted{job="gangd",instance="a",model="wan",version="3f9c0a1b77de"}
+        values: 0+0x10 1+0x5 stale
+    alert_rule_test:
+      - {alertname: GangdRolloutHalted, eval_time: 10m, exp_alerts: []}
+      - alertname: GangdRolloutHalted
+        eval_time: 13m
+        exp_alerts:
+          - exp_labels: {job: gangd, model: wan, version: 3f9c0a1b77de, severity: warning}
+            exp_annotations:
+              summary: The rollout of version 3f9c0a1b77de of wan has halted.
+              runbook: docs/operate/runbooks.md#gangdrollouthalted
+      - {alertname: GangdRolloutHalted, eval_time: 18m, exp_alerts: []}
+
+  - interval: 1m
+    input_series:
       - series: gangd_pool_overdue_nodes{job="gangd",instance="a",pool="h100"}
         values: 0+0x10 2+0x20
     alert_rule_test:
