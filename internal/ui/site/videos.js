@@ -138,7 +138,7 @@ async function look() {
   const missing = unlisted.filter((card) => card.video.created_at >= oldest); // probably deleted, which only a 404 confirms
   const older = unlisted.filter((card) => !missing.includes(card));
   const olderLive = older.filter((card) => due.includes(card)).slice(0, maxSingleLooks);
-  const olderEnded = older.filter((card) => card.ended && isInView(card)).slice(0, maxSingleLooks);
+  const olderEnded = older.filter((card) => card.ended && isInView(card)).slice(0, pageSize);
   await Promise.all([...missing.slice(0, pageSize), ...olderLive, ...olderEnded].map((card) => card.refresh()));
   openStreams();
 }
