@@ -7,8 +7,8 @@
 
 PARTS := gangs failures saves unattended weights images jobspecs training video-models engines sglang moderation production autoscaling python guides browser upgrade vuln
 
-gangs.about := long cases of placement, warm lanes and videos
-gangs.e2e   := TestGangs TestLanes
+gangs.about := long cases of placement, warm lanes, videos and rollouts
+gangs.e2e   := TestGangs TestLanes TestRollouts
 
 failures.about  := dying agents, network partitions, lost hosts, hung mounts and restored backups
 failures.needs  := torch bindfs

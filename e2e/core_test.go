@@ -44,6 +44,7 @@ func TestCoreLanes(t *testing.T) {
 		subtest{name: "videos through the Python SDK", run: func(t *testing.T, c *testCluster) { c.testPythonSDK(t) }},
 		subtest{name: "videos from the command line", run: testVideoCommand},
 		subtest{name: "videos are deleted everywhere", run: func(t *testing.T, c *testCluster) { c.testDeletionRemovesPrompt(t) }},
+		subtest{name: "videos survive broken versions", run: testBrokenVersions},
 		subtest{name: "videos are validated on the nodes", nodes: 1, run: c.decoder.testValidatedOnNodes})
 }
 

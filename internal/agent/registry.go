@@ -15,7 +15,6 @@ import (
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
-	"github.com/gangd/gangd/internal/video"
 )
 
 // addModelRegistry makes the loop run the model registry during each term, and use it to pin the model and image
@@ -82,6 +81,14 @@ func (p registryPort) Warmth(ctx context.Context, model string) (catalog.Warmth,
 	return p.agent.loop.Warmth(ctx, model)
 }
 
+// WhyBroken implements registry.Cluster.
+func (p registryPort) WhyBroken(ctx context.Context, name string, started int64) (string, error) {
+	if p.agent.videos == nil {
+		return "", nil
+	}
+	return p.agent.videos.WhyBroken(ctx, name, started)
+}
+
 // CheckTemplate implements registry.Cluster.
 func (p registryPort) CheckTemplate(ctx context.Context, name string) error {
 	_, err := p.agent.loop.CheckTemplate(ctx, name)
@@ -96,8 +103,7 @@ func (p registryPort) TypicalGang(name string) gang.Spec {
 			if cmp.Or(m.Weights, m.Template) != name {
 				continue
 			}
-			request := &video.Request{Model: m.Name, Prompt: "warm-up"}
-			if plan, err := videos.Estimate(context.Background(), "", request); err == nil {
+			if plan, err := videos.SamplePlan(context.Background(), &m); err == nil {
 				template, _ := p.agent.loop.CheckTemplate(context.Background(), m.Template) // if this fails, the warm-up gangs report the error
 				plan.Gang.LoadTogether = template.LoadTogether
 				return plan.Gang

@@ -84,5 +84,5 @@ func (c *checkup) retainsResult(ctx context.Context, id gang.ID) bool {
 		return !isVideo
 	}
 	v, err := c.getVideo(ctx, videoID)
-	return err == nil && v.State == video.Succeeded && !v.Deleted && !v.FilesExpired(time.Now())
+	return err == nil && v.GangID() == id && v.State == video.Succeeded && !v.Deleted && !v.FilesExpired(time.Now())
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gangd/gangd/internal/coordinator/leader"
+	"github.com/gangd/gangd/internal/fleet/registry"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/store/archive"
 	"github.com/gangd/gangd/internal/store/blob"
@@ -51,7 +52,7 @@ func (v videoService) Currency() string { return v.currency }
 func (videoService) ImageSize(content []byte) video.Size { return moderation.UprightSize(content) }
 
 // newVideoService wires the video service to the parts of an agent.
-func newVideoService(reloader *reloader, loop *leader.Loop, pinner leader.Pinner, nodes validation.Nodes, store *consul.Store, blobs *blob.Store, metrics *service.Metrics, log hclog.Logger) *videoService {
+func newVideoService(reloader *reloader, loop *leader.Loop, models *registry.Registry, nodes validation.Nodes, store *consul.Store, blobs *blob.Store, metrics *service.Metrics, log hclog.Logger) *videoService {
 	loaded := reloader.config()
 	cfg := loaded.Videos
 	settings := videoSettings(loaded)
@@ -60,12 +61,12 @@ func newVideoService(reloader *reloader, loop *leader.Loop, pinner leader.Pinner
 	}
 	archived := &archive.Videos{Store: blobs}
 	serviceConfig := service.Config{
-		Settings: settings, Gangs: loop, Pinner: pinner, Nodes: nodes, Inspect: media.Inspect,
+		Settings: settings, Gangs: loop, Pinner: models, Nodes: nodes, Inspect: media.Inspect,
 		Archive: archived, Index: archived, Blobs: blobs, Log: log, Metrics: metrics,
 	}
 	return &videoService{
 		webhookService: newWebhookService(loaded.Agent, serviceConfig, loop, store),
-		currency:       cfg.Currency, settings: reloader, blobs: blobs, weights: pinner,
+		currency:       cfg.Currency, settings: reloader, blobs: blobs, weights: models,
 	}
 }
 

@@ -172,7 +172,7 @@ func TestVideoContent_FailedVideoWithoutItsOutput(t *testing.T) {
 // files deleted.
 func TestSubmit_RefusesTheNameOfAVideoGang(t *testing.T) {
 	s := newVideoAgent(t)
-	status, body := s.call(t, s.acme, "POST", "/v1/gangs", `{"name": "`+s.ourVideo.GangName()+`", "template": "ddim", "gpus": 1}`)
+	status, body := s.call(t, s.acme, "POST", "/v1/gangs", `{"name": "`+s.ourVideo.GangID().Name()+`", "template": "ddim", "gpus": 1}`)
 	if status != 422 || *decodeError(t, body).Param != "name" {
 		t.Errorf("response = %d %s, want 422 for the name", status, body)
 	}

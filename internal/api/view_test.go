@@ -27,6 +27,8 @@ var omitted = map[string]string{
 	"gang.Saved.Unrequested":     "only shortens the next stop",
 	"gang.Derived.DefaultMaxRun": "only an update needs it",
 	"gang.Derived.LoadTogether":  "shown by the template",
+	"gang.Derived.LoadCheck":     "shown in the name of the gang",
+	"gang.Derived.Suspect":       "served as avoid",
 	"gang.Derived.RunAs":         "only nodes need it",
 	"gang.Derived.Profile":       "served as reuse",
 	"gang.Spec.Checks":           "shown by the GPUs of its member",

@@ -44,7 +44,7 @@ var layers = []layer{
 		"coordinator/gangs", "coordinator/lanes", "coordinator/liveness", "coordinator/maintenance", "coordinator/msg", "coordinator/nodesets", "coordinator/recovery",
 		"coordinator/retention", "coordinator/stats", "coordinator/step", "coordinator/strays", "coordinator/templates", "coordinator/view",
 	}},
-	{name: "video", pure: true, uses: []string{"model", "queries"}, values: apiTypes, packages: []string{"video"},
+	{name: "video", pure: true, uses: []string{"model", "queries"}, values: apiTypes, packages: []string{"video", "video/canary"},
 		libraries: []string{"github.com/tidwall/btree", "golang.org/x/time/rate"}},
 
 	{name: "durations", packages: []string{"timespan"}},

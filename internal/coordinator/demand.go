@@ -31,7 +31,7 @@ type demand struct {
 // ForEngine returns the gang for its next attempt, with the current estimates.
 func (d *demand) ForEngine(g *gangs.Gang) scheduler.Gang {
 	out := g.ForEngine()
-	out.Spec = d.estimator.WithEstimates(g.Spec())
+	out.Spec = d.estimator.WithEstimates(out.Spec)
 	out.Held = d.Held(g)
 	d.pools.HandleEnqueued(out)
 	out.Within = d.nodeSets(g)
@@ -65,7 +65,7 @@ func (d *demand) RecordArrival(g *gangs.Gang) {
 // computing them changes the caches' state.
 func (d *demand) ForForecast(g *gangs.Gang) scheduler.Gang {
 	out := g.ForEngine()
-	out.Spec = d.estimator.WithEstimates(g.Spec())
+	out.Spec = d.estimator.WithEstimates(out.Spec)
 	for _, r := range d.templateNodes.Restrictions(g.Spec()) {
 		out.Within = append(out.Within, r.Name)
 	}

@@ -39,6 +39,9 @@ type simKeeper struct {
 	hung bool
 }
 
+// loadCrash is the message of a runner that world.failsToLoad selects.
+const loadCrash = "a shard is missing"
+
 func (k *simKeeper) rendezvousPort() int { return 1024 + int(crc32.ChecksumIEEE([]byte(k.lane))%60000) }
 
 func (w *world) keepersInOrder() []*simKeeper {
@@ -238,6 +241,10 @@ func (w *world) work(k *simKeeper) {
 	}
 	switch k.state {
 	case msg.KeeperLoading:
+		if w.failsToLoad != nil && w.failsToLoad(k) {
+			w.post(string(k.lane), msg.KeeperClosed{Keeper: k.id(), Reason: loadCrash})
+			return
+		}
 		k.state = msg.KeeperIdle
 		if !k.disconnected {
 			w.post(string(k.lane), msg.KeeperReady{Keeper: k.id()})

@@ -58,7 +58,10 @@ func (w *warmupAdapter) recordSubmission(in msg.WarmupsSubmitted) {
 }
 
 func warmupGang(g *gangs.Gang) warmups.Gang {
-	return warmups.Gang{ID: g.ID(), Spec: g.Spec(), State: g.State(), Why: g.Why(), Ended: time.UnixMilli(g.Times().Ended)}
+	return warmups.Gang{
+		ID: g.ID(), Spec: g.Spec(), State: g.State(), Why: g.Why(), Attempts: g.Attempts(), Failures: g.Failures(),
+		Accepted: time.UnixMilli(g.Accepted()), Ended: time.UnixMilli(g.Times().Ended),
+	}
 }
 
 func warmupLane(l *lanes.Lane) warmups.Lane {

@@ -31,6 +31,9 @@ type world struct {
 
 	requiredCheck check.Requirement
 
+	// failsToLoad, if set, reports whether a keeper's runner crashes while it loads its model.
+	failsToLoad func(*simKeeper) bool
+
 	slowPrefetch bool // the test answers prefetch orders itself
 
 	t     testing.TB

@@ -31,6 +31,11 @@ type Derived struct {
 	Pins Pins `json:"pins,omitempty"`
 	// ImageWarning says why the gang's own image may be out of date.
 	ImageWarning string `json:"image_warning,omitempty"`
+	// Suspect is a node that the gang avoids from its first attempt, or nil. Only the video service sets it.
+	Suspect *SuspectNode `json:"suspect,omitempty"`
+	// LoadCheck marks the warm-up gang with which a rollout checks that its candidate loads. Other warm-up gangs take
+	// only spare GPUs, but this one waits its turn like a user's gang.
+	LoadCheck bool `json:"load_check,omitempty"`
 	// Submission is nil for a gang that was submitted without an idempotency key.
 	Submission *Submission `json:"submission,omitempty"`
 }

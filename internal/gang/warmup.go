@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// WarmupTenant is charged for warm-up gangs.
+// WarmupTenant is charged for the gangs that gangd submits itself, such as warm-up gangs.
 const WarmupTenant = "gangd"
 
 // SharesLanes reports whether gangs of any tenant can reuse the gang's lanes.
@@ -32,6 +32,10 @@ func (s *Spec) WarmupSpec() Spec {
 		Name: "warm-up", Warmup: true, Tenant: WarmupTenant, Tier: s.Tier, Estimate: time.Second, InfraRetries: 1,
 		Template: s.Template, Model: cmp.Or(s.Model, s.Template),
 		GPUs: s.LanesPerLoad() * s.LaneGPUs(), GPUsPerNode: s.LaneGPUs(), GPU: s.GPU, GPUMemoryMiB: s.GPUMemoryMiB, Nodes: s.Nodes,
+	}
+	if s.LoadCheck {
+		warmup.Name = "load-check"
+		warmup.LoadCheck = true
 	}
 	if s.LoadTogether {
 		warmup.LoadTogether = true

@@ -63,14 +63,14 @@ func newBacklog(t *tenant) *backlog {
 	t.gangless.Scan(func(_ uint64, v *entry) bool {
 		q := queuedVideo{runMillis: v.rec.Plan.RunMillis}
 		if v.rec.State != Queued {
-			q.gang = v.rec.ID.GangID()
+			q.gang = v.rec.GangID()
 		}
 		b.gangless = append(b.gangless, q)
 		return len(b.gangless) < maxBacklog
 	})
 	if b.tenantLimit > 0 {
 		t.submitted.Scan(func(_ uint64, v *entry) bool {
-			b.submitted = append(b.submitted, v.rec.ID.GangID())
+			b.submitted = append(b.submitted, v.rec.GangID())
 			return len(b.submitted) < maxBacklog
 		})
 		b.limit = max(1, b.tenantLimit-(t.submitted.Len()-len(b.submitted)))

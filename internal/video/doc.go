@@ -15,8 +15,9 @@
 //	queued ... validating -> expired
 //
 // The last two lines apply to every state in that range of the top row. A running video returns to scheduled when its
-// gang is requeued, as after a preemption. Only deletion cancels a publishing video. The states succeeded, rejected,
-// failed, cancelled and expired are terminal.
+// gang is requeued, as after a preemption. So does a running or validating video whose render on a rollout's candidate
+// was faulty. Only deletion cancels a publishing video. The states succeeded, rejected, failed, cancelled and expired
+// are terminal.
 //
 // # Division of work
 //
@@ -25,6 +26,7 @@
 //
 //   - service runs the state machine on the leader. It commits the transactions, performs the actions, and feeds
 //     their results back as inputs.
+//   - canary decides whether a rollout's candidate is broken. It does no I/O.
 //   - moderation checks prompts, images and frames against the policy.
 //   - validation chooses the node or agent that decodes a rendered video, and runs the job there.
 //   - media decodes and checks a video file, and creates its thumbnail and spritesheet.
@@ -39,6 +41,7 @@
 //   - lifecycle.go: how inputs move a video between states
 //   - record.go: the stored form of a video
 //   - model.go, plan.go: the catalog, and how a request becomes a gang and a price
+//   - rollout.go, trial.go: a video's fallback from a rollout's candidate, and the record of all its videos
 //   - tenant.go: limits, usage and charges
 //   - outbox.go, endings.go: webhook deliveries, for videos and for other gangs
 //   - archive.go: deletion, cleanup and archiving

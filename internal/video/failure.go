@@ -41,6 +41,6 @@ func (d Delivery) outgoing() Delivery {
 // explains the outcome.
 func (m *StateMachine) logFailure(r *Record) {
 	if r.State == Failed && r.Failure != nil && !r.Deleted {
-		m.emit(Log{"video failed", []any{"video", r.ID, "gang", r.ID.GangID(), "tenant", r.Tenant, "code", r.Failure.Code, "cause", r.Failure.Message}})
+		m.emit(Log{"video failed", []any{"video", r.ID, "gang", r.GangID(), "tenant", r.Tenant, "code", r.Failure.Code, "cause", r.Failure.Message}})
 	}
 }

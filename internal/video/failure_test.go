@@ -28,9 +28,9 @@ func TestOutbox_OmitsInternalFailureMessage(t *testing.T) {
 	w.register(allEventsURL)
 	id := w.mustCreate(request("a", "1", nil))
 	w.runUntil(id, Running)
-	w.gangs[id].State = gang.Failed
-	w.gangs[id].Why = traceback
-	w.step(GangUpdated{id, *w.gangs[id]})
+	w.gangs[id.GangID()].State = gang.Failed
+	w.gangs[id.GangID()].Why = traceback
+	w.step(GangUpdated{id, *w.gangs[id.GangID()]})
 	w.restart() // the next leader sends the stored event, which has the same form as in earlier releases
 	w.tick(0)
 	w.settle()

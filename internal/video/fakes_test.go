@@ -26,9 +26,12 @@ func (w *world) perform(a Action) Input {
 		}
 		return Reviewed{ID: a.ID, Verdict: verdict}
 	case StartGang:
-		return Started{a.ID, w.submit(a)}
+		return Started{a.ID, a.Gang, w.submit(a)}
 	case StopGang:
-		return Stopped{a.ID, w.stop(a.ID)}
+		return Stopped{a.ID, a.Gang, w.stop(a.Gang)}
+	case RenderTests:
+		w.createTests(a)
+		return nil
 	case Inspect:
 		return w.inspect(a)
 	case Send:
@@ -71,26 +74,26 @@ func (w *world) store(a Action) {
 func (w *world) submit(a StartGang) error {
 	outcome := w.outcome("the scheduler", "accepts", "accepts but the response is lost", "is unavailable", "refuses")
 	spec := gang.Encode(a.Spec)
-	if known := w.specs[a.ID]; known != nil && !bytes.Equal(known, spec) {
+	if known := w.specs[a.Gang]; known != nil && !bytes.Equal(known, spec) {
 		w.t.Fatalf("the gang spec of %s changed to %s from %s", a.ID, spec, known)
 	}
 	switch {
 	case outcome == "is unavailable":
 		return errUnavailable
-	case w.gangs[a.ID] == nil && outcome == "refuses":
+	case w.gangs[a.Gang] == nil && outcome == "refuses":
 		return gang.Refuse("no node has so many GPUs")
-	case w.gangs[a.ID] == nil:
-		w.specs[a.ID] = spec
-		w.gangs[a.ID] = &ganginfo.Status{Record: gang.Record{ID: a.ID.GangID(), State: gang.Queued}}
+	case w.gangs[a.Gang] == nil:
+		w.specs[a.Gang] = spec
+		w.gangs[a.Gang] = &ganginfo.Status{Record: gang.Record{ID: a.Gang, State: gang.Queued}, Spec: &a.Spec}
 	}
-	w.changedGangs = append(w.changedGangs, a.ID)
+	w.changedGangs = append(w.changedGangs, a.Gang)
 	if outcome == "accepts but the response is lost" {
 		return errUnavailable
 	}
 	return nil
 }
 
-func (w *world) stop(id ID) error {
+func (w *world) stop(id gang.ID) error {
 	g := w.gangs[id]
 	switch {
 	case w.outcome("the scheduler", "accepts", "is unavailable") == "is unavailable":
@@ -106,6 +109,9 @@ func (w *world) stop(id ID) error {
 
 func (w *world) inspect(a Inspect) Input {
 	in := Inspected{ID: a.ID, Files: a.Output, Verdict: Verdict{Stage: "output", At: w.now.UnixMilli()}}
+	if w.renderer != nil {
+		return w.renderer.inspect(in, a.Gang)
+	}
 	switch w.outcome("the video", "is valid", "is invalid", "is flagged", "cannot be read", "is not moderated") {
 	case "is invalid":
 		in.Failure = &Failure{CodeInvalidOutput, "all of it is black"}
@@ -139,7 +145,7 @@ func (w *world) deliver(a Send) SendResult {
 }
 
 // advanceGang moves a gang one step forward, in place of the scheduler.
-func (w *world) advanceGang(id ID) {
+func (w *world) advanceGang(id gang.ID) {
 	g := w.gangs[id]
 	switch {
 	case g.State.Terminal():
@@ -149,6 +155,8 @@ func (w *world) advanceGang(id ID) {
 	case g.State == gang.Queued:
 		g.State = gang.Running
 		g.Attempt++
+	case w.renderer != nil:
+		w.renderer.run(g)
 	default:
 		w.advanceRunningGang(g)
 	}
@@ -171,6 +179,7 @@ func (w *world) advanceRunningGang(g *ganginfo.Status) {
 	case outcome == "fails":
 		g.State = gang.Failed
 		g.Why = "out of memory"
+		g.AddAttempt(gang.Attempt{N: g.Attempt, Party: gang.PartyGang})
 	case outcome == "is stopped by an operator":
 		g.State = gang.Cancelled
 	case done == w.steps:

@@ -63,8 +63,8 @@ func inputSequences(snapshot Snapshot) [][]Input {
 		out = append(out, []Input{Sent{ID: d.ID}, Resend{ID: d.ID}, Sent{d.ID, SendResult{Gone: true}}, Unregister{ID: d.Endpoint}})
 	}
 	for _, r := range snapshot.Videos {
-		out = append(out, []Input{Cancel{ID: r.ID}, Stopped{r.ID, gang.ErrNotFound}}, []Input{Delete{ID: r.ID}, Erased{ID: r.ID}}, []Input{
-			Reviewed{ID: r.ID}, Started{ID: r.ID}, GangUpdated{r.ID, ganginfo.Status{Record: gang.Record{State: gang.Succeeded, Artifact: &gang.Artifact{}, GPUMillis: 1}}},
+		out = append(out, []Input{Cancel{ID: r.ID}, Stopped{r.ID, r.GangID(), gang.ErrNotFound}}, []Input{Delete{ID: r.ID}, Erased{ID: r.ID}}, []Input{
+			Reviewed{ID: r.ID}, Started{ID: r.ID, Gang: r.GangID()}, GangUpdated{r.ID, ganginfo.Status{Record: gang.Record{ID: r.GangID(), State: gang.Succeeded, Artifact: &gang.Artifact{}, GPUMillis: 1}}},
 			Inspected{ID: r.ID}, Published{ID: r.ID}, Archived{ID: r.ID},
 		})
 	}

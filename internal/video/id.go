@@ -38,20 +38,23 @@ func NewID(secret gang.SealKey, tenant, key string) ID {
 // suffix returns the ID without its prefix.
 func (id ID) suffix() string { return strings.TrimPrefix(string(id), idPrefix) }
 
-// GangID returns the ID of the gang that renders the video. The mapping is one to one, so submitting the gang again
-// cannot create a second one.
-func (id ID) GangID() gang.ID {
+// GangID returns the ID of the video's first gang, which is usually its only one. The ID is fixed, so submitting the
+// gang again cannot create another.
+func (id ID) GangID() gang.ID { return id.gangID("") }
+
+// SecondGangID returns the ID of the gang that renders the video again, after a rollout's candidate has failed.
+func (id ID) SecondGangID() gang.ID { return id.gangID("-2") }
+
+// GangIDs returns the IDs of all gangs that the video can have.
+func (id ID) GangIDs() []gang.ID { return []gang.ID{id.GangID(), id.SecondGangID()} }
+
+func (id ID) gangID(nameSuffix string) gang.ID {
 	unique := id.suffix()
-	return gang.ID(id.GangName() + "-" + unique[len(unique)-gang.UniqueLen:])
+	split := len(unique) - gang.UniqueLen
+	return gang.ID("video-" + unique[:split] + nameSuffix + "-" + unique[split:])
 }
 
-// GangName returns the name of the gang that renders the video.
-func (id ID) GangName() string {
-	unique := id.suffix()
-	return "video-" + unique[:len(unique)-gang.UniqueLen]
-}
-
-var gangIDPattern = regexp.MustCompile(`^video-([0-9a-v]{18})-([0-9a-v]{8})$`)
+var gangIDPattern = regexp.MustCompile(`^video-([0-9a-v]{18})(?:-2)?-([0-9a-v]{8})$`)
 
 // IsGangName reports whether name has the form reserved for the gangs of videos. Users cannot submit such a name.
 func IsGangName(name string) bool {

@@ -23,8 +23,11 @@ func (w *world) checkWrite(id ID, c gang.Change) {
 		w.t.Fatalf("%v", err)
 	}
 	w.lastWritten[id] = r
-	if g := w.gangs[id]; r.State.Terminal() && g != nil && !g.State.Terminal() {
-		w.t.Fatalf("%s is %s while its gang is %s", id, r.State, g.State)
+	for _, gangID := range id.GangIDs() {
+		isNeeded := gangID == r.GangID() && !r.State.Terminal()
+		if g := w.gangs[gangID]; !isNeeded && g != nil && !g.State.Terminal() {
+			w.t.Fatalf("%s is %s with gang %s, while gang %s is %s", id, r.State, r.GangID(), gangID, g.State)
+		}
 	}
 	if r.Deleted && r.State.Terminal() && bytes.Contains(c.Value, []byte("a sea")) {
 		w.t.Fatalf("a deleted video still has its prompt: %s", c.Value)
@@ -146,7 +149,7 @@ func (w *world) checkSettled() {
 		if !r.State.Terminal() {
 			w.t.Fatalf("%s never finished: %s", id, gang.Encode(r))
 		}
-		if g := w.gangs[id]; g != nil && !g.State.Terminal() {
+		if g := w.gangs[r.GangID()]; g != nil && !g.State.Terminal() {
 			w.t.Fatalf("%s is %s, but its gang has not ended", id, r.State)
 		}
 		if shown := r.State == Succeeded && !r.Deleted; shown != w.published[id] {

@@ -52,6 +52,7 @@ func (m *StateMachine) accept(r Record) *entry {
 	v := &entry{rec: r, isNew: true}
 	m.insert(v)
 	m.markDirty(v)
+	m.beginTrial(&v.rec)
 	if v.tenant.queued.Len() == 1 {
 		m.admitFirst(v.tenant)
 	}
@@ -156,6 +157,7 @@ func (m *StateMachine) handleReviewed(in Reviewed) {
 		m.finish(v, Rejected, &Failure{CodeInputText, "the prompt was rejected by moderation"})
 	case m.transition(v, Scheduled):
 		v.rec.Submitted = true
+		m.avoidSuspectNode(&v.rec)
 		m.startNextTask(v)
 	}
 }
@@ -167,7 +169,18 @@ func (m *StateMachine) retryModeration(v *entry, err error) {
 	}
 }
 
+// videoOfGang returns a video if the given gang is its current one. Otherwise, it returns nil.
+func (m *StateMachine) videoOfGang(id ID, gangID gang.ID) *entry {
+	if v := m.videos[id]; v != nil && v.rec.GangID() == gangID {
+		return v
+	}
+	return nil
+}
+
 func (m *StateMachine) handleStarted(in Started) {
+	if m.videoOfGang(in.ID, in.Gang) == nil {
+		return
+	}
 	v := m.completeTask(in.ID, Scheduled)
 	if v == nil {
 		return
@@ -185,15 +198,15 @@ func (m *StateMachine) handleStarted(in Started) {
 }
 
 func (m *StateMachine) handleStopped(in Stopped) {
-	v := m.videos[in.ID]
-	if v == nil || v.rec.Target == "" {
+	v := m.videoOfGang(in.ID, in.Gang)
+	if v == nil || v.rec.Target == "" && !v.rec.withdrawn() {
 		return
 	}
 	switch {
 	case in.Err == nil || errors.Is(in.Err, gang.ErrTerminal):
 		// The task stays pending until GangUpdated reports that the gang has ended.
 	case errors.Is(in.Err, gang.ErrNotFound):
-		m.finish(v, v.rec.Target, v.rec.Failure)
+		m.finishAfterGang(v, Cancelled, CodeCancelled, "")
 	default:
 		v.taskPending = false
 		m.retryTask(v, "failed to cancel its gang", 0, in.Err)
@@ -207,9 +220,12 @@ func (m *StateMachine) handleGangUpdated(in GangUpdated) {
 		return
 	}
 	g := &in.Status
-	m.recordGPUTime(v, g.GPUMillis)
-	if v.rec.State != Scheduled && v.rec.State != Running {
+	m.recordGPUTime(v, g)
+	if g.ID != v.rec.GangID() || v.rec.State != Scheduled && v.rec.State != Running {
 		return
+	}
+	if g.State.Terminal() {
+		m.recordRender(v, g)
 	}
 	v.setGangExists(true)
 	if v.rec.Attempt != g.Attempt {
@@ -235,7 +251,7 @@ func (m *StateMachine) handleGangUpdated(in GangUpdated) {
 		m.finishAfterGang(v, Cancelled, CodeCancelled, "the video's gang was cancelled")
 	case gang.Failed:
 		code := CodeGeneration
-		if g.Failures > v.rec.Plan.Gang.InfraRetries {
+		if g.Failures > v.rec.infraRetries() {
 			code = CodeInfrastructure
 		}
 		m.finishAfterGang(v, Failed, code, g.Why)
@@ -245,7 +261,7 @@ func (m *StateMachine) handleGangUpdated(in GangUpdated) {
 // handleGangMissing repeats the action that submits or stops a gang that was not found. Either Consul was restored
 // from a backup, or the observation is stale. The repeated action handles both cases.
 func (m *StateMachine) handleGangMissing(in GangMissing) {
-	v := m.videos[in.ID]
+	v := m.videoOfGang(in.ID, in.Gang)
 	if v == nil || !v.gangExists || v.rec.State != Scheduled && v.rec.State != Running {
 		return
 	}
@@ -259,28 +275,47 @@ func (m *StateMachine) handleGangMissing(in GangMissing) {
 	m.startNextTask(v)
 }
 
-// finishAfterGang finishes a video whose gang has ended or was refused. A pending cancellation or expiry takes
-// precedence over the given outcome.
+// finishAfterGang handles a gang that was refused, or has ended without an output. A pending cancellation or expiry
+// takes precedence over the given outcome.
 func (m *StateMachine) finishAfterGang(v *entry, to State, code, message string) {
-	if v.rec.Target != "" {
+	why := &Failure{code, cmp.Or(message, "the video's gang ended without a reason")}
+	switch {
+	case v.rec.Target != "":
 		m.finish(v, v.rec.Target, v.rec.Failure)
-		return
+	case to == Failed:
+		m.failRender(v, to, why)
+	case v.rec.withdrawn():
+		m.finishWithdrawal(v)
+	default:
+		m.finish(v, to, why)
 	}
-	m.finish(v, to, &Failure{code, cmp.Or(message, "the video's gang ended without a reason")})
 }
 
-// recordGPUTime adds the gang's new GPU time to the video and to its tenant's usage. More GPU time can be reported
+// recordGPUTime adds a gang's new GPU time to the video and to its tenant's usage. More GPU time can be reported
 // after the gang has ended.
-func (m *StateMachine) recordGPUTime(v *entry, gpuMillis int64) {
-	added := gpuMillis - v.rec.GPUMillis
-	if added <= 0 {
+func (m *StateMachine) recordGPUTime(v *entry, g *ganginfo.Status) {
+	var first FirstRender
+	if v.rec.renderedAgain() {
+		first = *v.rec.Rollout.First
+	}
+	isCurrent := g.ID == v.rec.GangID()
+	recorded := first.GPUMillis
+	if isCurrent {
+		recorded = v.rec.GPUMillis - first.GPUMillis
+	}
+	added := g.GPUMillis - recorded
+	if added <= 0 || !isCurrent && !v.rec.renderedAgain() {
 		return
+	}
+	if !isCurrent {
+		first.GPUMillis += added
+		m.editRollout(v).First = &first
 	}
 	unfinished := !v.rec.State.Terminal()
 	if unfinished {
 		m.countLive(v, -1)
 	}
-	v.rec.GPUMillis = gpuMillis
+	v.rec.GPUMillis += added
 	if unfinished {
 		m.countLive(v, 1)
 	}
@@ -333,7 +368,7 @@ func (m *StateMachine) handleGangSuccess(v *entry, g *ganginfo.Status) {
 	case v.rec.Target != "":
 		m.finish(v, v.rec.Target, v.rec.Failure)
 	case g.Artifact == nil:
-		m.finish(v, Failed, &Failure{CodeInvalidOutput, "the model produced no output"})
+		m.failRender(v, Failed, &Failure{CodeInvalidOutput, "the model produced no output"})
 	case m.markRunning(v) && m.transition(v, Validating):
 		v.rec.Files = &Files{Video: *g.Artifact, Thumbnail: g.Thumbnail}
 		v.rec.Progress = max(v.rec.Progress, renderedPercent)
@@ -362,12 +397,14 @@ func (m *StateMachine) handleInspected(in Inspected) {
 	}
 	switch {
 	case in.Verdict.Flagged:
-		m.finish(v, Rejected, &Failure{CodeOutputFrames, "the output was rejected by moderation"})
+		m.failRender(v, Rejected, &Failure{CodeOutputFrames, "the output was rejected by moderation"})
 	case in.Failure != nil:
-		m.finish(v, Failed, in.Failure)
+		m.failRender(v, Failed, in.Failure)
+	case m.rejectDoubtfulRender(v, in.Warnings):
 	case m.transition(v, Publishing):
 		v.rec.Files = &in.Files
 		v.rec.Warnings = in.Warnings
+		m.acceptRender(&v.rec)
 		m.startNextTask(v)
 	}
 }
@@ -419,6 +456,9 @@ func (m *StateMachine) finish(v *entry, to State, why *Failure) {
 	} else {
 		today.Unsuccessful++
 	}
+	if to == Expired && r.Submitted {
+		m.countRender(r, failedResult(CodeExpired, false))
+	}
 	r.Cost = m.charge(r)
 	today.Cost += r.Cost
 	m.markDirty(today)
@@ -434,7 +474,16 @@ func (m *StateMachine) charge(r *Record) Money {
 	case r.State == Succeeded:
 		return r.Plan.Cost
 	case r.State == Cancelled && m.cfg.ChargeCancelled:
-		return r.Plan.Cost.times(float64(r.Progress) / 100)
+		return r.Plan.Cost.times(float64(r.billedProgress()) / 100)
 	}
 	return 0
+}
+
+// billedProgress returns the percentage of a cancelled video that is billed. Progress never falls, so it can still
+// reflect a discarded render on a rollout's candidate.
+func (r *Record) billedProgress() int {
+	if r.renderedAgain() {
+		return min(r.Progress, renderedPercent*r.StepsDone/max(1, r.StepsTotal))
+	}
+	return r.Progress
 }

@@ -79,9 +79,9 @@ func TestLifecycle_IgnoresStaleInputsAfterTheEnd(t *testing.T) {
 	for _, id := range []ID{succeeded, cancelled} {
 		before := w.kv[Key(id)]
 		for _, row := range gang.Transitions() {
-			w.step(GangUpdated{id, ganginfo.Status{Record: gang.Record{State: row.From, Artifact: &gang.Artifact{Key: "x"}}, Progress: &client.Progress{Step: 1, Steps: 2}}})
+			w.step(GangUpdated{id, ganginfo.Status{Record: gang.Record{ID: id.GangID(), State: row.From, Artifact: &gang.Artifact{Key: "x"}}, Progress: &client.Progress{Step: 1, Steps: 2}}})
 		}
-		w.step(GangMissing{id}, Reviewed{ID: id}, Started{ID: id}, Started{id, gang.Refuse("no")}, Stopped{ID: id}, Stopped{id, gang.ErrNotFound},
+		w.step(GangMissing{id, id.GangID()}, Reviewed{ID: id}, Started{id, id.GangID(), nil}, Started{id, id.GangID(), gang.Refuse("no")}, Stopped{id, id.GangID(), nil}, Stopped{id, id.GangID(), gang.ErrNotFound},
 			Inspected{ID: id}, Published{ID: id}, Published{id, errUnavailable})
 		w.settle()
 		if after := w.kv[Key(id)]; !bytes.Equal(before, after) {
@@ -178,13 +178,13 @@ func TestLifecycle_ResubmitsMissingGang(t *testing.T) {
 		w := newWorld(t)
 		id := w.mustCreate(request("a", "1", nil))
 		w.runUntil(id, Running)
-		delete(w.gangs, id)
+		delete(w.gangs, id.GangID())
 		want := Succeeded
 		if cancelled {
 			w.cancel(id)
 			want = Cancelled
 		}
-		w.step(GangMissing{id})
+		w.step(GangMissing{id, id.GangID()})
 		w.settle()
 		w.requireState(id, want)
 		w.checkSettled()

@@ -77,6 +77,9 @@ type StateMachine struct {
 	// tenantsToAdmit lists the tenants that may have a free slot for a queued video.
 	tenantsToAdmit []*tenant
 
+	// trials holds the trial of each model's latest rollout, keyed by the model's name in the registry.
+	trials map[string]*trial
+
 	endpoints  map[string]*endpoint
 	deliveries map[string]*delivery
 	// subscribers caches the result of Subscribers for the registered endpoints.
@@ -89,7 +92,7 @@ type StateMachine struct {
 	out          Effects
 }
 
-// record is a value stored in Consul: a video, a day's usage, an endpoint or a delivery.
+// record is a value stored in Consul: a video, a day's usage, a trial, an endpoint or a delivery.
 type record interface {
 	change() gang.Change
 	dirtyFlag() *bool
@@ -136,6 +139,7 @@ func (v *entry) change() gang.Change {
 type Snapshot struct {
 	Videos     []*Record
 	Usage      []*Usage
+	Trials     []*Trial
 	Endpoints  []*Endpoint
 	Deliveries []*Delivery
 }
@@ -144,12 +148,15 @@ type Snapshot struct {
 func NewStateMachine(cfg Config, now time.Time, snapshot Snapshot) *StateMachine {
 	m := &StateMachine{
 		cfg: cfg, now: now.Round(0), callerTime: now, lastPruned: now.Round(0),
-		videos: make(map[ID]*entry), bySum: make(map[string]*entry), tenants: make(map[string]*tenant),
+		videos: make(map[ID]*entry), bySum: make(map[string]*entry), tenants: make(map[string]*tenant), trials: make(map[string]*trial),
 		recentlyArchived: make(map[ID]int64), wakeups: newTimerQueue[*entry](), ended: newTimerQueue[*entry](), deleted: newTimerQueue[*entry](),
 		endpoints: make(map[string]*endpoint), deliveries: make(map[string]*delivery), retries: newTimerQueue[*delivery](),
 	}
 	for _, u := range snapshot.Usage {
 		m.tenant(u.Tenant).days[u.Day] = &usage{Usage: *u}
+	}
+	for _, t := range snapshot.Trials {
+		m.trials[t.Model] = &trial{Trial: *t}
 	}
 	slices.SortFunc(snapshot.Videos, func(a, b *Record) int { return cmp.Compare(a.Seq, b.Seq) })
 	for _, r := range snapshot.Videos {
@@ -355,9 +362,7 @@ func (m *StateMachine) transition(v *entry, to State) bool {
 	v.rec.Entered = m.millis()
 	v.rec.StepsDone = v.step
 	v.rec.StepsTotal = v.steps
-	v.taskPending = false
-	v.failures = 0
-	v.retryAt = 0
+	v.resetTask()
 	v.reindex()
 	if next.Terminal() {
 		m.tenantsToAdmit = append(m.tenantsToAdmit, v.tenant)
@@ -367,6 +372,13 @@ func (m *StateMachine) transition(v *entry, to State) bool {
 	m.markDirty(v)
 	m.notifyWatchers(v)
 	return true
+}
+
+// resetTask forgets the video's pending action and its failures.
+func (v *entry) resetTask() {
+	v.taskPending = false
+	v.failures = 0
+	v.retryAt = 0
 }
 
 // admitWaiting admits queued videos whose tenants have a free slot, each in a separate transaction.
@@ -401,6 +413,7 @@ func (m *StateMachine) startNextTask(v *entry) {
 	if v.taskPending || m.millis() < v.retryAt {
 		return
 	}
+	m.withdrawIfBroken(v)
 	r := &v.rec
 	switch {
 	case r.State.Terminal():
@@ -408,15 +421,15 @@ func (m *StateMachine) startNextTask(v *entry) {
 	case r.State == Publishing && r.Deleted: // deleted before the publication was confirmed
 		m.finish(v, Cancelled, deletedByUser)
 	case r.State == Publishing:
-		m.startTask(v, Publish{r.ID, *r.Files})
-	case r.Target != "":
-		m.startTask(v, StopGang{r.ID})
+		m.startTask(v, Publish{r.ID, r.GangID(), *r.Files})
+	case r.Target != "" || r.withdrawn():
+		m.startTask(v, StopGang{r.ID, r.GangID()})
 	case r.State == Moderating:
 		m.startTask(v, Review{r.ID, r.Tenant, r.Request})
 	case r.State == Scheduled && !v.gangExists:
 		m.startGang(v)
 	case r.State == Validating:
-		m.startTask(v, Inspect{r.ID, r.Tenant, r.Plan, *r.Files, v.node, r.Expiry(), r.Seq, r.Warnings})
+		m.startTask(v, Inspect{r.ID, r.GangID(), r.Tenant, r.Plan, *r.Files, v.node, r.Expiry(), r.Seq, r.Warnings})
 	}
 }
 
@@ -427,7 +440,7 @@ func (m *StateMachine) startGang(v *entry) {
 		m.finish(v, Failed, &Failure{CodeRefused, "the video's record has no gang specification"})
 		return
 	}
-	m.startTask(v, StartGang{v.rec.ID, spec, v.rec.Accepted})
+	m.startTask(v, StartGang{v.rec.ID, v.rec.GangID(), spec, v.rec.Accepted})
 }
 
 func (m *StateMachine) startTask(v *entry, a Action) {

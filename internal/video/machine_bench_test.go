@@ -65,8 +65,8 @@ func BenchmarkProgress(b *testing.B) {
 			break
 		}
 	}
-	m.Step(now, Reviewed{ID: id}, Started{ID: id})
-	g := ganginfo.Status{Record: gang.Record{State: gang.Running}, Progress: &client.Progress{Steps: 1 << 30}}
+	m.Step(now, Reviewed{ID: id}, Started{ID: id, Gang: id.GangID()})
+	g := ganginfo.Status{Record: gang.Record{ID: id.GangID(), State: gang.Running}, Progress: &client.Progress{Steps: 1 << 30}}
 	for b.Loop() {
 		g.Progress.Step++
 		m.Step(now, GangUpdated{id, g})

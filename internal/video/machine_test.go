@@ -67,13 +67,14 @@ func TestStateMachine_InvariantsHoldUnderRandomFaults(t *testing.T) {
 			},
 			"late gang update": func(t *rapid.T) {
 				id := drawVideo(t)
-				if w.gangs[id] == nil {
-					t.Skip("the video has no gang")
+				g := w.gangs[rapid.SampledFrom(id.GangIDs()).Draw(t, "gang")]
+				if g == nil {
+					t.Skip("the video has no such gang")
 				}
-				if w.gangs[id].State.Terminal() && !w.isArchiving(id) {
-					w.gangs[id].GPUMillis += 100
+				if g.State.Terminal() && !w.isArchiving(id) {
+					g.GPUMillis += 100
 				}
-				w.changedGangs = append(w.changedGangs, id)
+				w.changedGangs = append(w.changedGangs, g.ID)
 			},
 			"": func(*rapid.T) { w.checkAccounts() },
 		})
@@ -107,6 +108,9 @@ func (w *world) createRandom(t *rapid.T) {
 			r.DeadlineSeconds = 7200
 		}
 	})
+	if len(key)%2 == 1 {
+		route(&r, key[0]%2 == 0)
+	}
 	if _, archived := w.archive[r.ID]; archived && !w.machine.Has(r.ID) {
 		return // the service responds from the archive
 	}

@@ -39,13 +39,15 @@ type (
 	}
 	// Started is the result of StartGang. Err is nil if the scheduler has the gang.
 	Started struct {
-		ID  ID
-		Err error
+		ID   ID
+		Gang gang.ID
+		Err  error
 	}
 	// Stopped is the result of StopGang. Err wraps gang.ErrNotFound if the gang does not exist.
 	Stopped struct {
-		ID  ID
-		Err error
+		ID   ID
+		Gang gang.ID
+		Err  error
 	}
 	// GangUpdated reports the current status of a video's gang.
 	GangUpdated struct {
@@ -53,7 +55,10 @@ type (
 		Status ganginfo.Status
 	}
 	// GangMissing reports that a video's gang was not found. The observation may already be stale.
-	GangMissing struct{ ID ID }
+	GangMissing struct {
+		ID   ID
+		Gang gang.ID
+	}
 	// Inspected is the result of Inspect. Failure is set if the output is invalid, and Err if it could not be checked
 	// and the action should be retried.
 	Inspected struct {
@@ -141,15 +146,30 @@ type (
 	// StartGang submits a video's gang, unless a gang with its ID exists. StopGang cancels the gang.
 	StartGang struct {
 		ID   ID
+		Gang gang.ID
 		Spec gang.Spec
 		// Accepted is when the video was accepted. An older gang with the same ID belongs to a deleted video that had
 		// the same idempotency key.
 		Accepted int64
 	}
-	StopGang struct{ ID ID }
+	StopGang struct {
+		ID   ID
+		Gang gang.ID
+	}
+	// RenderTests creates a round of test videos on a rollout's candidate.
+	RenderTests struct {
+		// Model is the video model, and Candidate the version of its weights.
+		Model     string
+		Candidate gang.Pin
+		// Round tells the rounds of one rollout apart.
+		Round int
+		// Rollout becomes each video's Record.Rollout.
+		Rollout Rollout
+	}
 	// Inspect validates and moderates the output of a gang that has succeeded.
 	Inspect struct {
 		ID     ID
+		Gang   gang.ID
 		Tenant string
 		Plan   Plan
 		Output Files
@@ -163,6 +183,7 @@ type (
 	// Publish writes the video's manifest, which makes its files final and downloadable.
 	Publish struct {
 		ID    ID
+		Gang  gang.ID
 		Files Files
 	}
 	// Erase removes a video's files and any archived copy of its record. It blocks late publications until Purge.
@@ -202,6 +223,7 @@ func (Response) action()      {}
 func (Review) action()        {}
 func (StartGang) action()     {}
 func (StopGang) action()      {}
+func (RenderTests) action()   {}
 func (Inspect) action()       {}
 func (Publish) action()       {}
 func (Erase) action()         {}

@@ -178,10 +178,11 @@ func (m *Model) gangSpec(p *Plan, size Size, runTimes map[int]time.Duration) (ga
 // Spec returns the complete spec of the gang that renders the video.
 func (r *Record) Spec() (gang.Spec, error) {
 	spec := r.Plan.Gang
-	spec.Name = r.ID.GangName()
+	spec.Name = r.GangID().Name()
 	spec.Tenant = r.Tenant
 	spec.Video = string(r.ID)
 	spec.DeadlineMillis = r.Expiry()
+	spec.InfraRetries = r.infraRetries()
 	params := make(map[string]json.RawMessage)
 	if err := json.Unmarshal(spec.Params, &params); err != nil {
 		return spec, fmt.Errorf("read the params of %s: %w", r.ID, err)

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"math"
 	"slices"
+
+	"github.com/gangd/gangd/internal/gang"
 )
 
 // ListOptions filters and paginates a list of videos.
@@ -86,12 +88,12 @@ func (m *StateMachine) List(opts ListOptions) (Page, error) {
 	return page, nil
 }
 
-// Live returns the scheduled and running videos. After a restart, the caller must look up the status of their gangs.
-func (m *StateMachine) Live() []ID {
-	var out []ID
+// LiveGangs returns the gangs of the scheduled and running videos. After a restart, the caller must look up their status.
+func (m *StateMachine) LiveGangs() []gang.ID {
+	var out []gang.ID
 	m.bySeq.Scan(func(_ uint64, v *entry) bool {
 		if v.rec.State == Scheduled || v.rec.State == Running {
-			out = append(out, v.rec.ID)
+			out = append(out, v.rec.GangID())
 		}
 		return true
 	})

@@ -87,6 +87,8 @@ type Record struct {
 	Sum  string `json:"sum"`
 	Seed int64  `json:"seed"`
 	Plan Plan   `json:"plan"`
+	// Rollout is nil unless the video was accepted during a rollout of its model's weights.
+	Rollout *Rollout `json:"rollout,omitempty"`
 
 	Accepted int64 `json:"accepted"`
 	// Entered is when the video entered its current state.
@@ -105,7 +107,8 @@ type Record struct {
 	// StepsDone and StepsTotal are the gang's step counts when the video entered its current state.
 	StepsDone  int `json:"step,omitempty"`
 	StepsTotal int `json:"steps,omitempty"`
-	// Attempt and GPUMillis are copied from the gang. GPUMillis has already been added to the tenant's usage.
+	// Attempt is copied from the current gang. GPUMillis is the sum over the video's gangs, and has already been
+	// added to the tenant's usage.
 	Attempt   int       `json:"attempt,omitempty"`
 	GPUMillis int64     `json:"gpu_ms,omitempty"`
 	Cost      Money     `json:"cost,omitempty"`
@@ -157,6 +160,8 @@ func Decode(key string, value []byte) (*Record, error) {
 			return errors.New("missing tenant")
 		case (r.State == Validating || r.State == Publishing) && r.Files == nil:
 			return fmt.Errorf("video is %s but has no files", r.State)
+		case r.Rollout != nil && len(r.Plan.Gang.Pins) == 0:
+			return errors.New("video is part of a rollout but has no version")
 		case r.Plan.Cost < 0 || r.Plan.Cost > MaxMoney || r.Plan.GPUs < 0 || r.Plan.GPUs > gang.MaxGPUs || r.Plan.RunMillis < 0 || r.Plan.RunMillis > gang.MaxDuration.Milliseconds() || r.Plan.DeadlineSeconds < 0 || r.GPUMillis < 0:
 			return errors.New("costs, usage and durations must not be negative")
 		}

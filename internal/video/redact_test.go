@@ -14,9 +14,9 @@ func TestDelete_RedactsAVideoThatHasJustFailed(t *testing.T) {
 	r := request("a", "1", nil)
 	id := w.mustCreate(r)
 	w.runUntil(id, Running)
-	w.gangs[id].State = gang.Failed
-	w.gangs[id].Why = "cannot render " + r.Request.Prompt
-	w.step(GangUpdated{id, *w.gangs[id]})
+	w.gangs[id.GangID()].State = gang.Failed
+	w.gangs[id.GangID()].Why = "cannot render " + r.Request.Prompt
+	w.step(GangUpdated{id, *w.gangs[id.GangID()]})
 	w.delete(id)
 	for key, value := range w.kv {
 		if bytes.Contains(value, []byte(r.Request.Prompt)) || bytes.Contains(value, []byte(r.Sum)) {

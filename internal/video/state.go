@@ -38,7 +38,7 @@ var transitions = gang.Table[State]{
 	{From: Moderating, To: []State{Scheduled, Failed, Cancelled, Rejected, Expired}},
 	{From: Scheduled, To: []State{Running, Failed, Cancelled, Expired}},
 	{From: Running, To: []State{Scheduled, Validating, Failed, Cancelled, Expired}},
-	{From: Validating, To: []State{Publishing, Failed, Cancelled, Rejected, Expired}},
+	{From: Validating, To: []State{Scheduled, Publishing, Failed, Cancelled, Rejected, Expired}},
 	{From: Publishing, To: []State{Succeeded, Failed, Cancelled}}, // cancelled only by deletion
 	{From: Succeeded},
 	{From: Failed},

@@ -15,7 +15,7 @@ func TestState_Transitions(t *testing.T) {
 		Moderating: "scheduled failed cancelled rejected expired",
 		Scheduled:  "running failed cancelled expired",
 		Running:    "scheduled validating failed cancelled expired",
-		Validating: "publishing failed cancelled rejected expired",
+		Validating: "scheduled publishing failed cancelled rejected expired",
 		Publishing: "succeeded failed cancelled",
 		Succeeded:  "",
 		Failed:     "",

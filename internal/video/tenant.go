@@ -133,8 +133,9 @@ const (
 	pruneInterval = 10 * time.Minute
 )
 
-// prune removes old usage records, old deliveries, and tenants that have no state left.
+// prune removes old trials, usage records and deliveries, and tenants that have no state left.
 func (m *StateMachine) prune() {
+	m.pruneTrials()
 	oldestKeptDay := DayOf(m.now.Add(-usageRetention))
 	for _, name := range slices.Sorted(maps.Keys(m.tenants)) {
 		t := m.tenants[name]

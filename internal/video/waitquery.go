@@ -67,7 +67,7 @@ func (m *StateMachine) WaitQuery(ids []ID, forecast ValidationForecast) *WaitQue
 			q.videos = append(q.videos, qv)
 			continue
 		}
-		qv.gang = id.GangID()
+		qv.gang = v.rec.GangID()
 		q.Request.Gangs = append(q.Request.Gangs, qv.gang)
 		if v.lacksGang() {
 			qv.cause = v.waitCause()

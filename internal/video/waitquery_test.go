@@ -37,7 +37,7 @@ func newQueueFixture(active, videos, deadline int) *queueFixture {
 }
 
 func (q *queueFixture) submit(i int, forecast ganginfo.Forecast) {
-	q.Step(noon, Reviewed{ID: q.ids[i]}, Started{ID: q.ids[i]})
+	q.Step(noon, Reviewed{ID: q.ids[i]}, Started{ID: q.ids[i], Gang: q.ids[i].GangID()})
 	q.gangs[q.ids[i].GangID()] = forecast
 }
 
@@ -129,7 +129,7 @@ func TestWaitQuery_PreemptedVideoHasAPosition(t *testing.T) {
 	q := newQueueFixture(0, 1, 0)
 	q.submit(0, ganginfo.Forecast{State: gang.Queued, Code: client.WaitCapacity, Position: 4, Ready: afterNoon(20), Ends: afterNoon(30)})
 	for _, state := range []gang.State{gang.Running, gang.Queued} {
-		q.Step(noon, GangUpdated{ID: q.ids[0], Status: ganginfo.Status{Record: gang.Record{State: state}}})
+		q.Step(noon, GangUpdated{ID: q.ids[0], Status: ganginfo.Status{Record: gang.Record{ID: q.ids[0].GangID(), State: state}}})
 	}
 	checkWaits(t, q.resolve(q.WaitQuery(q.ids, instantValidation), ganginfo.SpecForecast{}), waitAt(CauseInterrupted, 4, 20))
 }

@@ -34,15 +34,19 @@ type world struct {
 	responses    []Response
 	lastReplyID  int
 
-	gangs        map[ID]*ganginfo.Status
-	specs        map[ID][]byte
-	changedGangs []ID // videos whose gangs have changed
+	gangs        map[gang.ID]*ganginfo.Status
+	specs        map[gang.ID][]byte
+	changedGangs []gang.ID
 	published    map[ID]bool
 	archive      map[ID]Record
 	received     map[string][]Delivery // keyed by URL
 	urls         []string              // registered by tenant "a"
 	subscribers  []string              // from the last Subscribe action
 	steps        int                   // the number of steps of each gang
+	// renderer, if set, decides where gangs run and how they end, instead of choose.
+	renderer *renderer
+	// unchecked skips the invariants after each step, whose cost grows with the number of videos.
+	unchecked bool
 }
 
 func chooseNormal(_ string, outcomes []string) string { return outcomes[0] }
@@ -59,7 +63,7 @@ func newWorld(t rapid.TB) *world {
 			},
 		},
 		kv: make(map[string][]byte), lastWritten: make(map[ID]*Record), seenProgress: make(map[ID]int),
-		gangs: make(map[ID]*ganginfo.Status), specs: make(map[ID][]byte), published: make(map[ID]bool),
+		gangs: make(map[gang.ID]*ganginfo.Status), specs: make(map[gang.ID][]byte), published: make(map[ID]bool),
 		archive: make(map[ID]Record), received: make(map[string][]Delivery),
 	}
 	w.restart()
@@ -76,6 +80,8 @@ func (w *world) restart() {
 			err = decodeInto(&snapshot.Videos, Decode)(key, value)
 		case strings.HasPrefix(key, UsagePrefix):
 			err = decodeInto(&snapshot.Usage, DecodeUsage)(key, value)
+		case strings.HasPrefix(key, TrialPrefix):
+			err = decodeInto(&snapshot.Trials, DecodeTrial)(key, value)
 		case strings.HasPrefix(key, EndpointPrefix):
 			err = decodeInto(&snapshot.Endpoints, DecodeEndpoint)(key, value)
 		default:
@@ -87,7 +93,7 @@ func (w *world) restart() {
 	}
 	w.tasks = nil
 	w.machine = NewStateMachine(w.cfg, w.now, snapshot)
-	w.changedGangs = w.machine.Live()
+	w.changedGangs = w.machine.LiveGangs()
 }
 
 func decodeInto[T any](to *[]*T, decode func(string, []byte) (*T, error)) func(string, []byte) error {
@@ -126,7 +132,9 @@ func (w *world) step(inputs ...Input) {
 	for _, a := range out.Actions {
 		w.dispatch(a)
 	}
-	w.checkInvariants()
+	if !w.unchecked {
+		w.checkInvariants()
+	}
 }
 
 func (w *world) commit(batch gang.Batch) {
@@ -210,10 +218,11 @@ func (w *world) reportGangChange() {
 	if len(w.changedGangs) == 0 {
 		return
 	}
-	id := w.changedGangs[0]
+	gangID := w.changedGangs[0]
+	id, _ := FromGangID(gangID)
 	w.changedGangs = w.changedGangs[1:]
-	if g := w.gangs[id]; g == nil {
-		w.step(GangMissing{id})
+	if g := w.gangs[gangID]; g == nil {
+		w.step(GangMissing{id, gangID})
 	} else {
 		w.step(GangUpdated{id, *g})
 	}
@@ -252,7 +261,7 @@ func (w *world) advance() bool {
 	return moved
 }
 
-func (w *world) sortedGangs() []ID { return slices.Sorted(maps.Keys(w.gangs)) }
+func (w *world) sortedGangs() []gang.ID { return slices.Sorted(maps.Keys(w.gangs)) }
 
 var secret = gang.SealKey("a secret")
 

@@ -38,6 +38,9 @@
 #   nan     has non-finite latents, reports them at each step, and fails with not_finite at the end
 #   wrong   flips a bit per step, which only verify_every finds; with reduced = true, its CRC differs
 #   lie     reports being `steps` ahead
+#   black   renders its frames black
+#
+# Without parking, a pushed model can have faults too, in its file faults.json. If that file is not JSON, the load fails.
 #
 # With -var park_mib=64, the runner parks simulated models. It accepts any name, and all give the same videos.
 

@@ -34,6 +34,9 @@ type faults struct {
 	NaN   *fault `json:"nan"`
 	Wrong *fault `json:"wrong"`
 	Lie   *fault `json:"lie"`
+
+	// Black applies to the result.
+	Black *fault `json:"black"`
 }
 
 // fault selects the ranks, step and attempt of an injected fault, and holds its parameters.

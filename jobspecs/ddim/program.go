@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"log"
 	"net"
+	"os"
 	"runtime"
+	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/node/runner"
@@ -31,12 +33,17 @@ type program struct {
 	gpuUUID     string // the UUID of this process's GPU, if it has one
 	log         *log.Logger
 
-	leaked [][]byte // keeps alive the memory that params.leak allocates
+	modelFaults faults
+	leaked      [][]byte // keeps alive the memory that params.leak allocates
 }
 
-// Load simulates loading weights, by sleeping for the -load duration.
-func (p *program) Load(ctx context.Context) (string, error) {
+// Load simulates loading weights, by sleeping for the -load duration. It reads only the faults of a pushed model.
+func (p *program) Load(ctx context.Context) (digest string, err error) {
 	if err := simulateWork(ctx, p.loadTime); err != nil {
+		return "", err
+	}
+	p.modelFaults, err = readModelFaults(os.Getenv("GANGD_MODEL_DIR"))
+	if err != nil {
 		return "", err
 	}
 	return modelDigest, nil
@@ -60,6 +67,9 @@ func (p *program) Run(ctx context.Context, order runner.Order, progress runner.P
 	params, err := parseParams(order.Params)
 	if err != nil {
 		return runner.Result{}, err
+	}
+	if p.modelFaults != (faults{}) {
+		params.faults = p.modelFaults
 	}
 	if err := checkInputs(order.Inputs); err != nil {
 		return runner.Result{}, err
@@ -219,6 +229,9 @@ func (r *run) finish(ctx context.Context, state *sampler.State) (runner.Result, 
 	r.progress.Stage(runner.StageDecode)
 	var block []byte
 	for _, frame := range state.Latents {
+		if r.selects(r.Black) {
+			frame = slices.Repeat([]float32{-1}, len(frame))
+		}
 		block = sampler.AppendFrame(block, frame)
 	}
 	blocks, err := r.group.Gather(ctx, block)

@@ -50,7 +50,7 @@ func (s *API) videoView(r *http.Request, v *video.View, w video.Wait) client.Vid
 		s.addLinks(r, v, &out)
 	}
 	if v.Submitted {
-		out.Gang = string(v.ID.GangID())
+		out.Gang = string(v.GangID())
 	}
 	if v.Target != "" {
 		out.Reason = "stopping (" + string(v.Target) + "): waiting for its processes to exit"

@@ -93,8 +93,10 @@ func (*RolloutCommand) Describe() cmdline.Description {
 		Name:      "model rollout",
 		Arguments: " NAME@VERSION",
 		Synopsis:  "Send a share of requests to a new version",
-		Text: "Prefetches the version, warms lanes, and then sends it a percentage of the new gangs\n" +
-			"and videos of NAME. Repeat the command to change the percentage. The rollout\ncontinues if the command is interrupted.",
+		Text: "Prefetches the version, checks that it loads, and then sends it a percentage of the\n" +
+			"new gangs and videos of NAME. A video that fails on it is rendered again on the current\n" +
+			"version, and the rollout halts if that recurs. Repeat the command to change the\n" +
+			"percentage. The rollout continues if the command is interrupted.",
 	}
 }
 
@@ -128,6 +130,8 @@ func (cmd *RolloutCommand) rollout(ctx context.Context, c *modelCall) (any, erro
 		case strings.HasPrefix(m.Current, c.version):
 		case r == nil || !strings.HasPrefix(r.Version, c.version):
 			return "", errors.New("the rollout was rolled back")
+		case r.Phase == client.RolloutHalted:
+			return "", fmt.Errorf("the rollout has halted, and the current version serves all requests: %s", r.Reason)
 		case r.Phase != client.RolloutServing:
 			return rolloutText(r), nil
 		}
@@ -146,7 +150,7 @@ func (*PromoteCommand) Describe() cmdline.Description {
 		Name:      "model promote",
 		Arguments: " NAME[@VERSION]",
 		Synopsis:  "Make a version current",
-		Text:      "Sends all new requests to VERSION, by default the one that is being rolled out.",
+		Text:      "Sends all new requests to VERSION, by default the one that is being rolled out. Only a\nrollout checks that a version works.",
 	}
 }
 

@@ -21,11 +21,13 @@ func New(spec gang.Spec, seq uint64, now time.Time) *Gang {
 	if spec.Video != "" {
 		id = spec.GangOfVideo()
 	}
-	return &Gang{spec: &spec, storage: storageNew, rec: gang.Record{
+	g := &Gang{spec: &spec, storage: storageNew, rec: gang.Record{
 		Version: gang.SchemaVersion, ID: id, State: gang.Queued, Seq: seq,
 		Tenant: spec.Tenant, Tier: spec.Tier, Template: spec.Template,
 		GPUs: spec.GPUs, Accepted: gang.Millis(now),
 	}}
+	g.rec.AvoidSuspect(spec.Suspect, now)
+	return g
 }
 
 // ResumeSource returns the gang that g's resume_from names, or nil. An archived gang is taken from lookedUp, which

@@ -62,6 +62,10 @@ func (g *Gang) ForEngine() scheduler.Gang {
 		ID: g.rec.ID, Seq: g.queueOrder(), Attempt: g.rec.Attempt + 1, Spec: g.spec,
 		Submitted: time.UnixMilli(g.rec.Accepted).UTC(), Held: g.rec.Held, Accepted: true, Lost: g.rec.LongestLostRun(),
 	}
+	if g.spec.LoadCheck { // the engine gives a warm-up gang only spare GPUs, which a busy cluster never has
+		out.Spec = new(*g.spec)
+		out.Spec.Warmup = false
+	}
 	out.Avoid, out.Disfavor = g.rec.NodePreferences()
 	out.Home, out.Upload = g.checkpointLocation()
 	out.UploadTime = g.UploadTime()

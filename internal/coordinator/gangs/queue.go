@@ -141,6 +141,7 @@ func (q *Queue) Add(accepted []*Gang, validated map[string]msg.Template) {
 			q.describer.RecordArrival(g)
 		}
 		q.gangs.insert(g)
+		q.trackAvoidance(g)
 		q.templates.Read(g.rec.Template, validated[g.rec.Template])
 	}
 	q.gangs.create(accepted) // store them before any decision about them

@@ -106,7 +106,7 @@ func (p *Planner) Reconcile(s State) (requests []Request, needed map[gang.ID]boo
 	clear(p.minimum)
 	for _, t := range targets {
 		existing := s.supplyOf(t)
-		missing := max(0, t.lanes-len(existing.ready)-existing.opening) / t.spec.LanesPerLoad()
+		missing := max(0, t.lanes-existing.loaded(t)-existing.opening) / t.spec.LanesPerLoad()
 		for _, id := range existing.queued[:min(missing, len(existing.queued))] {
 			needed[id] = true
 		}
@@ -133,12 +133,19 @@ func (p *Planner) Reconcile(s State) (requests []Request, needed map[gang.ID]boo
 func (p *Planner) Warmth(s State, model string) catalog.Warmth {
 	for _, declared := range cmp.Or(p.declared, new(catalog.Declaration)).Warming {
 		if declared.Spec.Model == model {
-			spec := cmp.Or(p.histories[gang.ModelName(model)], new(modelHistory)).complete(declared.Spec, s)
-			existing := s.supplyOf(target{spec: spec})
-			failure := cmp.Or(existing.failure, p.submissions[model].refusal)
-			ready := len(existing.ready) / spec.LanesPerLoad()
-			loadingOrReady := (len(existing.ready) + existing.opening) / spec.LanesPerLoad()
-			return catalog.Warmth{Ready: ready, Pending: loadingOrReady - ready + len(existing.queued), Failure: failure}
+			t, hasRunner := p.historyOf(gang.ModelName(model), s).rolloutTarget(declared, s)
+			if !hasRunner {
+				return catalog.Warmth{NoRunner: true}
+			}
+			existing := s.supplyOf(t)
+			ready := existing.loaded(t) / t.spec.LanesPerLoad()
+			loadingOrReady := (existing.loaded(t) + existing.opening) / t.spec.LanesPerLoad()
+			return catalog.Warmth{
+				Ready:   ready,
+				Pending: loadingOrReady - ready + len(existing.queued),
+				Failure: cmp.Or(existing.failure, p.submissions[model].refusal),
+				Broken:  existing.broken,
+			}
 		}
 	}
 	return catalog.Warmth{}
@@ -150,11 +157,30 @@ type Gang struct {
 	Spec  *gang.Spec
 	State gang.State
 	Why   string
-	Ended time.Time
+	// Attempts are the attempts that have ended, oldest first.
+	Attempts []gang.Attempt
+	// Failures counts the attempts that have spent a retry.
+	Failures        int
+	Accepted, Ended time.Time
 }
 
 // Obsolete reports whether the gang no longer affects any decision.
-func (g Gang) Obsolete(now time.Time) bool { return g.State.Terminal() && !g.backsOff(now) }
+func (g Gang) Obsolete(now time.Time) bool {
+	return g.State.Terminal() && !g.backsOff(now) && !g.passedCheck(now)
+}
+
+// passedCheck reports whether the gang is a load check that has succeeded recently. Its lanes may have closed since.
+func (g Gang) passedCheck(now time.Time) bool {
+	return g.Spec.LoadCheck && g.State == gang.Succeeded && now.Sub(g.Ended) < Backoff
+}
+
+// blamesModel reports whether the gang has failed, and the model was the cause each time. A runner that crashes is
+// retried on another node if one is free, so one faulty node does not make this true.
+func (g Gang) blamesModel() bool {
+	hasOtherCause := func(a gang.Attempt) bool { return a.Party != gang.PartyGang }
+	last := g.Attempts[max(0, len(g.Attempts)-max(1, g.Failures)):]
+	return g.State == gang.Failed && len(last) > 0 && !slices.ContainsFunc(last, hasOtherCause)
+}
 
 func (g Gang) backsOff(now time.Time) bool {
 	unsuccessful := g.State == gang.Failed || g.State == gang.Cancelled && g.Why != Withdrawn
@@ -168,6 +194,18 @@ type supply struct {
 	queued  []gang.ID // oldest first
 	// failure is the reason why no warm-up gang may be submitted, or "".
 	failure string
+	// broken is the reason why the model failed to load, or "".
+	broken string
+	// checked is set if the target is a load check that has passed.
+	checked bool
+}
+
+// loaded returns the number of lanes that count as loaded for the target.
+func (s supply) loaded(t target) int {
+	if s.checked {
+		return t.lanes
+	}
+	return len(s.ready)
 }
 
 func (s State) supplyOf(t target) (existing supply) {
@@ -182,16 +220,23 @@ func (s State) supplyOf(t target) (existing supply) {
 	}
 	for _, g := range s.Gangs {
 		switch {
-		case !t.ownsGang(g.Spec):
+		case !t.ownsGang(g.Spec), g.State.Terminal() && g.Accepted.Before(t.since):
+		case g.passedCheck(s.Now):
+			existing.checked = t.spec.LoadCheck
 		case g.State == gang.Queued:
 			existing.queued = append(existing.queued, g.ID)
 		case g.backsOff(s.Now):
 			existing.failure = "gang " + string(g.ID) + ": " + g.Why
+			if g.blamesModel() {
+				existing.broken = existing.failure
+			}
+		case t.spec.LoadCheck && !g.State.Terminal(): // its lanes may be private, and so not count
+			existing.opening = t.lanes
 		case g.State == gang.Recovering || g.State == gang.Preempting || g.State == gang.Stopping:
 			existing.opening++ // its lane is closing, and the gang will be retried or cause a backoff
 		}
 	}
-	if s.LaneIdle == 0 || !t.spec.SharesLanes() {
+	if !t.spec.LoadCheck && (s.LaneIdle == 0 || !t.spec.SharesLanes()) {
 		existing.failure = `opening lanes in advance requires a nonzero lane_idle, reuse = "any" and no overrides`
 	}
 	return existing

@@ -58,7 +58,7 @@ func TestReconcile_NeedsOldestQueuedGangs(t *testing.T) {
 }
 
 func TestReconcile_Backoff(t *testing.T) {
-	for g, want := range map[Gang]int{
+	for g, want := range map[*Gang]int{
 		{State: gang.Failed, Ended: now}:                    0,
 		{State: gang.Failed, Ended: now.Add(-Backoff)}:      1,
 		{State: gang.Cancelled, Ended: now}:                 0,
@@ -66,7 +66,7 @@ func TestReconcile_Backoff(t *testing.T) {
 	} {
 		p, s := newTestPlanner()
 		g.Spec = wide
-		s.Gangs = []Gang{g}
+		s.Gangs = []Gang{*g}
 		if got, _ := p.Reconcile(s); len(got) != want {
 			t.Errorf("after %+v: %d requests, want %d", g, len(got), want)
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/gang"
@@ -22,6 +23,8 @@ type target struct {
 	spec    gang.Spec
 	lanes   int
 	rollout bool
+	// since is when a rollout began. Earlier warm-up gangs do not belong to its target.
+	since time.Time
 	// tentative is set if the template and lane size come from a single gang. Such a target must not displace lanes
 	// of another template or size.
 	tentative bool
@@ -48,8 +51,9 @@ func (p *Planner) targets(s State) (out []target) {
 		return p.historyOf(name, s)
 	}
 	for _, declared := range p.declared.Warming {
-		spec := history(gang.ModelName(declared.Spec.Model)).complete(declared.Spec, s)
-		out = append(out, target{spec: spec, lanes: declared.Lanes * spec.LanesPerLoad(), rollout: true})
+		if t, hasRunner := history(gang.ModelName(declared.Spec.Model)).rolloutTarget(declared, s); hasRunner {
+			out = append(out, t)
+		}
 	}
 	for _, m := range s.Models {
 		if m.MinWarm == 0 {
@@ -146,6 +150,22 @@ func commonPlacement(gangs []*gang.Spec) gang.Spec {
 		return a.Tier == b.Tier && a.GPU == b.GPU && a.GPUMemoryMiB == b.GPUMemoryMiB &&
 			(a.Checkpoint == nil) == (b.Checkpoint == nil) && slices.Equal(a.Nodes, b.Nodes)
 	})[0]
+}
+
+// rolloutTarget returns the target of a rollout. If the rollout names no template, the target has the most common
+// shape of the model's past gangs. It returns false if there are none.
+func (h *modelHistory) rolloutTarget(declared catalog.WarmTarget, state State) (target, bool) {
+	spec := declared.Spec
+	if spec.Template == "" {
+		if len(h.gangs) == 0 {
+			return target{}, false
+		}
+		spec = commonPlacement(h.commonShape())
+		spec.Model = declared.Spec.Model
+		spec.LoadCheck = true
+	}
+	spec = h.complete(spec, state)
+	return target{spec: spec, lanes: declared.Lanes * spec.LanesPerLoad(), rollout: true, since: time.UnixMilli(declared.Since)}, true
 }
 
 // complete fills in the node requirements that a rollout's gang lacks, from the model's past gangs on the same

@@ -171,6 +171,9 @@ func (m *Model) Remove(digest string) error {
 	if digest == m.Current && m.Owner() == "" { // a tenant's image is exempt, because gangs always select it by digest
 		return fmt.Errorf("%s is %w as the current version: promote another, or remove the whole model", m.Pin(digest), ErrInUse)
 	}
+	if digest == m.Rollout.Digest && m.Rollout.Phase == Halted {
+		m.Rollout = Rollout{}
+	}
 	switch digest {
 	case m.Rollout.Digest:
 		return fmt.Errorf("%s is %w by a rollout: roll back first", m.Pin(digest), ErrInUse)

@@ -43,7 +43,7 @@ type Rollout struct {
 	Reason string `json:"reason,omitempty"`
 }
 
-// Lanes describes the lanes that load a candidate before it gets requests.
+// Lanes describes the lanes that load a candidate before it gets requests. If Count is 0, the candidate is loaded once.
 type Lanes struct {
 	Count    int    `json:"count"`
 	Template string `json:"template"`
@@ -53,11 +53,40 @@ type Lanes struct {
 // Active reports whether there is a rollout.
 func (r Rollout) Active() bool { return r.Digest != "" }
 
+// Assignment says how a rollout has routed one request.
+type Assignment struct {
+	// Started identifies the rollout.
+	Started int64 `json:"started_ms"`
+	// Named is set if the request named its version, so that the rollout did not choose one.
+	Named bool `json:"named,omitempty"`
+	// Fallback is the current version, if the rollout chose the candidate. Otherwise it is zero.
+	Fallback gang.Pin `json:"fallback,omitzero"`
+}
+
+// Assign returns the Assignment of a request that gets the given version, or nil if there is no rollout.
+func (m Model) Assign(digest string, named bool) *Assignment {
+	if !m.Rollout.Active() {
+		return nil
+	}
+	assignment := &Assignment{Started: m.Rollout.Started, Named: named}
+	if !named && digest != m.Current {
+		assignment.Fallback = m.Pin(m.Current)
+	}
+	return assignment
+}
+
 // Start starts a rollout. If r has the same candidate as the active rollout, Start updates that rollout instead. It
 // always sets the percentage. A zero Nodes or Warm in r keeps the active value, and a different value restarts the
-// rollout at Prefetching.
+// rollout at Prefetching. A halted rollout gives way only to another candidate, so that a script which raises the
+// percentage step by step cannot undo the halt.
 func (m *Model) Start(r Rollout) error {
+	if err := m.checkNotHalted(r.Digest); err != nil {
+		return err
+	}
 	active := m.Rollout
+	if active.Phase == Halted {
+		active = Rollout{}
+	}
 	switch {
 	case r.Percent < 0 || r.Percent > 100:
 		return gang.RefuseField("percent", "%d is not between 0 and 100", r.Percent)
@@ -75,6 +104,9 @@ func (m *Model) Start(r Rollout) error {
 	r.Nodes = cmp.Or(r.Nodes, active.Nodes)
 	if r.Warm.Count == 0 {
 		r.Warm = active.Warm
+	}
+	if active.Active() {
+		r.Started = active.Started
 	}
 	r.Phase = Prefetching
 	if active.Active() && r.Nodes == active.Nodes && r.Warm == active.Warm {
@@ -105,8 +137,22 @@ func (r Rollout) CheckDownloads(nodes []weights.NodeStatus) error {
 	return nil
 }
 
-// NeedsLanes reports whether the rollout waits for warm lanes.
-func (r Rollout) NeedsLanes() bool { return r.Phase == Warming && r.Warm.Count > 0 }
+// Halt stops the rollout r, unless an operator has replaced it since r was read.
+func (m *Model) Halt(r Rollout, reason string) {
+	if m.Rollout.Digest == r.Digest && m.Rollout.Started == r.Started {
+		m.Rollout.Phase = Halted
+		m.Rollout.Percent = 0
+		m.Rollout.Reason = reason
+	}
+}
+
+// checkNotHalted refuses a version that is the candidate of a halted rollout.
+func (m Model) checkNotHalted(digest string) error {
+	if m.Rollout.Phase != Halted || m.Rollout.Digest != digest {
+		return nil
+	}
+	return gang.Refuse(`the rollout of %s has halted: %s; to use that version anyway, first run "gangd model rollback %s"`, m.Pin(digest), m.Rollout.Reason, m.Name)
+}
 
 // Advance moves the rollout r to its next phase, unless an operator has changed the rollout since r was read.
 func (m *Model) Advance(r Rollout) {
@@ -114,7 +160,7 @@ func (m *Model) Advance(r Rollout) {
 	case m.Rollout != r:
 	case r.Phase == Prefetching:
 		m.Rollout.Phase = Warming
-	case r.Active():
+	case r.Phase == Warming:
 		m.Rollout.Phase = Serving
 	}
 }
@@ -122,6 +168,9 @@ func (m *Model) Advance(r Rollout) {
 // Promote makes a version current and ends any rollout. An empty digest means the candidate,
 // which must be serving.
 func (m *Model) Promote(digest string) error {
+	if err := m.checkNotHalted(cmp.Or(digest, m.Rollout.Digest)); err != nil {
+		return err
+	}
 	if digest == "" {
 		if !m.Rollout.Active() {
 			return gang.Refuse("%s has no rollout: start one, or name the version to promote", m.Name)

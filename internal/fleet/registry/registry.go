@@ -34,6 +34,8 @@ type Cluster interface {
 	Declare(ctx context.Context, d catalog.Declaration) error
 	// Warmth counts the warm lanes of a declared rollout. model has the form NAME@VERSION.
 	Warmth(ctx context.Context, model string) (catalog.Warmth, error)
+	// WhyBroken returns why a rollout's candidate is broken, or "" if its videos do not show that.
+	WhyBroken(ctx context.Context, name string, started int64) (string, error)
 	// CheckTemplate refuses a template that is missing or invalid.
 	CheckTemplate(ctx context.Context, name string) error
 	// TypicalGang returns the known settings of the gangs that use a model.

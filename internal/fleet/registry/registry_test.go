@@ -31,7 +31,9 @@ type fixture struct {
 	records   map[string][]byte
 	usage     catalog.Usage
 	warmLanes int
-	declared  catalog.Declaration
+	// loadFailure and videoFailure are the reasons for which the cluster finds a candidate broken.
+	loadFailure, videoFailure string
+	declared                  catalog.Declaration
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -89,8 +91,13 @@ func (f *fixture) Declare(_ context.Context, d catalog.Declaration) error {
 }
 
 func (f *fixture) Warmth(context.Context, string) (w catalog.Warmth, _ error) {
-	f.withLock(func() { w.Ready = f.warmLanes })
+	f.withLock(func() { w = catalog.Warmth{Ready: f.warmLanes, Broken: f.loadFailure} })
 	return w, nil
+}
+
+func (f *fixture) WhyBroken(context.Context, string, int64) (why string, _ error) {
+	f.withLock(func() { why = f.videoFailure })
+	return why, nil
 }
 
 func (f *fixture) CheckTemplate(_ context.Context, name string) error {

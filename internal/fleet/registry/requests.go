@@ -3,6 +3,7 @@ package registry
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/fleet/weights"
@@ -107,6 +108,7 @@ func (r *Registry) StartRollout(ctx context.Context, name string, rollout catalo
 			return err
 		}
 	}
+	rollout.Started = time.Now().UnixMilli()
 	return r.change(ctx, name, func(m *catalog.Model) (err error) {
 		rollout.Digest, err = m.Find(rollout.Digest)
 		if err != nil {

@@ -20,7 +20,8 @@ const (
 )
 
 // rolloutRunner advances each rollout from its stored phase, so a new leader simply continues. It declares the warm
-// lanes that rollouts need, and the coordinator opens and closes them.
+// lanes that rollouts need, and the coordinator opens and closes them. It halts a rollout when the coordinator or the
+// video service finds the candidate broken.
 type rolloutRunner struct {
 	cfg     Config
 	table   *table
@@ -63,7 +64,11 @@ func (r *rolloutRunner) reconcile(ctx context.Context) {
 	waiting := make(map[catalog.Rollout]string)
 	declareErr := r.declare(ctx, models)
 	for _, m := range models {
-		if !m.Rollout.Active() || m.Rollout.Phase == catalog.Serving {
+		if !m.Rollout.Active() || m.Rollout.Phase == catalog.Halted {
+			continue
+		}
+		if m.Rollout.Phase == catalog.Serving {
+			r.checkVideos(ctx, m)
 			continue
 		}
 		err := declareErr // do not advance if the declaration failed: the coordinator may be counting the lanes of an earlier rollout
@@ -83,10 +88,11 @@ func (r *rolloutRunner) reconcile(ctx context.Context) {
 func (r *rolloutRunner) declare(ctx context.Context, models []catalog.Model) error {
 	var d catalog.Declaration
 	for _, m := range models {
-		if m.Pin(m.Current).Kind == gang.PinModel {
-			d.Models = append(d.Models, m)
+		if m.Pin(m.Current).Kind != gang.PinModel {
+			continue
 		}
-		if !m.Rollout.NeedsLanes() {
+		d.Models = append(d.Models, m)
+		if m.Rollout.Phase != catalog.Warming {
 			continue
 		}
 		if target, err := warmTarget(r.cfg.Cluster, m.Pin(m.Rollout.Digest), m.Rollout); err == nil { // checkLanes reports the error
@@ -105,7 +111,7 @@ func (r *rolloutRunner) declare(ctx context.Context, models []catalog.Model) err
 }
 
 func warmTarget(cluster Cluster, pin gang.Pin, rollout catalog.Rollout) (catalog.WarmTarget, error) {
-	return rollout.Warm.Target(pin, cluster.TypicalGang(pin.Name))
+	return rollout.Target(pin, cluster.TypicalGang(pin.Name))
 }
 
 // advance moves a rollout to its next phase, or returns an error that describes what it is waiting for.
@@ -144,16 +150,41 @@ func (r *rolloutRunner) prefetch(ctx context.Context, pin gang.Pin, rollout cata
 	return rollout.CheckDownloads(usage.Nodes)
 }
 
+// checkLanes returns nil if the candidate has loaded in enough lanes. It halts the rollout if the candidate cannot load.
 func (r *rolloutRunner) checkLanes(ctx context.Context, pin gang.Pin, rollout catalog.Rollout) error {
-	if !rollout.NeedsLanes() {
+	if pin.Kind == gang.PinImage {
 		return nil
 	}
-	if _, err := warmTarget(r.cfg.Cluster, pin, rollout); err != nil { // a reload may have removed its video model
+	target, err := warmTarget(r.cfg.Cluster, pin, rollout)
+	if err != nil { // a reload may have removed its video model
 		return err
 	}
 	warmth, err := r.cfg.Cluster.Warmth(ctx, pin.String())
 	if err != nil {
 		return err
 	}
-	return warmth.Check(rollout.Warm.Count)
+	if warmth.Broken != "" && warmth.Ready == 0 {
+		r.halt(pin, rollout, "it failed to load: "+warmth.Broken)
+	}
+	return warmth.Check(target.Lanes)
+}
+
+// checkVideos halts a rollout whose videos show that the candidate is broken.
+func (r *rolloutRunner) checkVideos(ctx context.Context, m catalog.Model) {
+	why, _ := r.cfg.Cluster.WhyBroken(ctx, m.Name, m.Rollout.Started) // after an error, the next round asks again
+	if why != "" {
+		r.halt(m.Pin(m.Rollout.Digest), m.Rollout, why)
+	}
+}
+
+// halt halts a rollout. If the write fails, the next round finds the same reason again.
+func (r *rolloutRunner) halt(pin gang.Pin, rollout catalog.Rollout, reason string) {
+	err := r.table.update(pin.Name, func(m *catalog.Model) error {
+		m.Halt(rollout, reason)
+		return nil
+	})
+	if err == nil {
+		r.cfg.Log.Error("rollout halted", "version", pin.String(), "reason", reason)
+		mailbox.Notify(r.changed)
+	}
 }

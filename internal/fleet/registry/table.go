@@ -139,13 +139,14 @@ func (t *table) store(m catalog.Model, extraChanges ...gang.Change) error {
 	return nil
 }
 
-// acquire resolves a reference, and keeps the version from being removed until release.
-func (t *table) acquire(name, version string) (gang.Pin, error) {
+// acquire resolves a reference, and keeps the version from being removed until release. It also returns the model as
+// it was at that moment.
+func (t *table) acquire(name, version string) (gang.Pin, catalog.Model, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	m, err := t.getLocked(name)
 	if err != nil {
-		return gang.Pin{}, err
+		return gang.Pin{}, m, err
 	}
 	if version == "" {
 		version = m.Route(t.requests[name])
@@ -153,14 +154,14 @@ func (t *table) acquire(name, version string) (gang.Pin, error) {
 	}
 	digest, err := m.Find(version)
 	if err != nil {
-		return gang.Pin{}, err
+		return gang.Pin{}, m, err
 	}
 	pin := m.Pin(digest)
 	if slices.Contains(t.removing, pin) {
-		return pin, fmt.Errorf("%s is being removed: %w", pin, gang.ErrNotNow)
+		return pin, m, fmt.Errorf("%s is being removed: %w", pin, gang.ErrNotNow)
 	}
 	t.accepting[pin]++
-	return pin, nil
+	return pin, m, nil
 }
 
 func (t *table) isAccepting(pin gang.Pin) bool {

@@ -102,7 +102,7 @@ func (importer *imageImporter) pin(ctx context.Context, pull catalog.Pull, submi
 		err = importer.quota.recordUse(p.storedImage, usePrecision)
 	}
 	if err == nil {
-		p.pin, err = importer.table.acquire(p.name, p.Digest)
+		p.pin, _, err = importer.table.acquire(p.name, p.Digest)
 	}
 	if errors.Is(err, catalog.ErrNotFound) {
 		err = removedError(pull)

@@ -489,6 +489,8 @@ func uploads(t *testing.T) []byte {
 		g.Home = []string{"n1"}
 		g.Upload = scheduler.UploadAwaited
 		g.UploadTime = time.Minute
+		g.Spec.Suspect = &gang.SuspectNode{Node: "n2", Refuse: true}
+		g.Spec.LoadCheck = true
 	}
 	rec.apply(time.Second, twoGPUs("n1", "l0", nil), newSubmit("g", 1, "low", "t", 2, uploading))
 	rec.startRecording(rules, rec.e.Snapshot())

@@ -49,8 +49,10 @@ func (v *Videos) Find(ctx context.Context, id video.ID) (r video.Record, err err
 
 // Remove deletes a video from the archive, with its files and logs.
 func (v *Videos) Remove(ctx context.Context, r *video.Record) error {
-	if err := ranklog.Remove(ctx, v.Store, r.ID.GangID(), r.Accepted, r.Ended); err != nil {
-		return err
+	for _, gangID := range r.ID.GangIDs() {
+		if err := ranklog.Remove(ctx, v.Store, gangID, r.Accepted, r.Ended); err != nil {
+			return err
+		}
 	}
 	return v.remove(ctx, r.ID, v.collection().hourKey(string(r.ID), r.Ended))
 }
@@ -80,13 +82,18 @@ func (v *Videos) remove(ctx context.Context, id video.ID, hourKey string) error 
 	if err != nil {
 		return err
 	}
-	for _, prefix := range []string{gang.ResultPrefix(id.GangID()), video.InputPrefix(id)} {
+	prefixes := []string{video.InputPrefix(id)}
+	for _, gangID := range id.GangIDs() {
+		prefixes = append(prefixes, gang.ResultPrefix(gangID))
+		files = append(files, "gangs/"+string(gangID)+".json")
+	}
+	for _, prefix := range prefixes {
 		found, err := v.Store.Keys(ctx, prefix)
 		if err != nil {
 			return err
 		}
 		files = append(files, found...)
 	}
-	keys := append(files, "gangs/"+string(id.GangID())+".json", video.ManifestKey(id), v.collection().recordKey(string(id)), hourKey)
+	keys := append(files, video.ManifestKey(id), v.collection().recordKey(string(id)), hourKey)
 	return v.Store.Remove(ctx, keys...)
 }

@@ -18,28 +18,28 @@ const (
 	maxPollBatch = 256
 )
 
-// changeSet holds the videos whose gangs have changed since their status was last read. It is safe for concurrent use.
+// changeSet holds the gangs of videos that have changed since their status was last read. It is safe for concurrent use.
 type changeSet struct {
 	mu    sync.Mutex
-	ids   map[video.ID]bool
+	ids   map[gang.ID]bool
 	ready chan struct{}
 }
 
 func newChangeSet() *changeSet {
-	return &changeSet{ids: make(map[video.ID]bool), ready: make(chan struct{}, 1)}
+	return &changeSet{ids: make(map[gang.ID]bool), ready: make(chan struct{}, 1)}
 }
 
-func (c *changeSet) add(id video.ID) {
+func (c *changeSet) add(id gang.ID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.ids[id] = true
 	mailbox.Notify(c.ready)
 }
 
-func (c *changeSet) take(limit int) []video.ID {
+func (c *changeSet) take(limit int) []gang.ID {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	var out []video.ID
+	var out []gang.ID
 	for id := range c.ids {
 		if len(out) == limit {
 			select { // signal that more remain
@@ -56,8 +56,8 @@ func (c *changeSet) take(limit int) []video.ID {
 
 // GangChanged notifies the service that a gang has changed. It does not block.
 func (s *Service) GangChanged(id gang.ID) {
-	if v, ok := video.FromGangID(id); ok {
-		s.changedGangs.add(v)
+	if _, ok := video.FromGangID(id); ok {
+		s.changedGangs.add(id)
 	}
 }
 
@@ -82,16 +82,14 @@ func (s *Service) watchGangs(run *loopRun) {
 	}
 }
 
-func (s *Service) pollGangs(run *loopRun, changed []video.ID) error {
-	ids := make([]gang.ID, len(changed))
+func (s *Service) pollGangs(run *loopRun, changed []gang.ID) error {
 	unseen := make(map[gang.ID]video.ID, len(changed))
-	for i, id := range changed {
-		ids[i] = id.GangID()
-		unseen[ids[i]] = id
+	for _, id := range changed {
+		unseen[id], _ = video.FromGangID(id)
 	}
 	ctx, cancel := context.WithTimeout(run.ctx, gangTimeout)
 	defer cancel()
-	found, err := s.cfg.Gangs.Statuses(ctx, ids)
+	found, err := s.cfg.Gangs.Statuses(ctx, changed)
 	if err != nil {
 		return err
 	}
@@ -111,9 +109,9 @@ func (s *Service) lookUpGang(ctx context.Context, id gang.ID, videoID video.ID) 
 	g, err := s.cfg.Gangs.Gang(ctx, id)
 	switch {
 	case errors.Is(err, gang.ErrNotFound):
-		return video.GangMissing{ID: videoID}
+		return video.GangMissing{ID: videoID, Gang: id}
 	case err != nil:
-		s.changedGangs.add(videoID)
+		s.changedGangs.add(id)
 		return nil
 	}
 	return video.GangUpdated{ID: videoID, Status: g}

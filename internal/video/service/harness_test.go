@@ -97,7 +97,7 @@ func newHarness(t *testing.T) *harness {
 	}
 }
 
-var catalog = video.Catalog{Default: "m", Models: []video.Model{{
+var testCatalog = video.Catalog{Default: "m", Models: []video.Model{{
 	Name: "m", Template: "t", Sizes: []video.Size{{Width: 160, Height: 90}}, Seconds: []int{2}, FramesPerSecond: 10, Steps: 2, MaxPromptBytes: 1000, TakesImage: true,
 	Measured: video.RunTimeTable{{Size: video.Size{Width: 160, Height: 90}, Seconds: 2, Took: map[int]time.Duration{1: time.Second}}},
 	Tiers:    []video.Tier{{Name: "production", Within: 10 * time.Second}, {Name: "interactive", Within: 10 * time.Second}},
@@ -135,7 +135,7 @@ func (h *harness) elect() (*Service, *fakeTerm) {
 	h.terms++
 	h.term = &fakeTerm{h, gang.Fence{Epoch: 1, Index: h.terms}, make(chan struct{})}
 	cfg := Config{
-		Settings: Settings{h.machineConfig, catalog, h, ValidationSettings{Tiers: map[string]int{"interactive": 1}, Limit: 100}},
+		Settings: Settings{h.machineConfig, testCatalog, h, ValidationSettings{Tiers: map[string]int{"interactive": 1}, Limit: 100}},
 		Records:  h, Endings: h, Gangs: h, Nodes: h, Inspect: h.inspect, Sender: h, Archive: h, Blobs: h.blobs,
 		Log: hclog.New(&hclog.LoggerOptions{Level: hclog.Warn, Output: h}),
 	}

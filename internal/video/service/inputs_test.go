@@ -31,7 +31,7 @@ func withInputs(t *testing.T, f func(ctx context.Context, h *harness)) {
 	runService(t, func(ctx context.Context, h *harness) {
 		settings := *h.leader().settings.Load()
 		settings.Review = imageReviewer{h}
-		settings.Catalog.Models = slices.Clone(catalog.Models)
+		settings.Catalog.Models = slices.Clone(testCatalog.Models)
 		settings.Catalog.Models[0].Inputs = []video.ModelInput{
 			{Name: "audio", Param: "audio_prompt", Type: video.InputText},
 			{Name: "last", Param: "last_frame", Type: video.InputImage}, {Name: "mask", Param: "mask", Type: video.InputImage},

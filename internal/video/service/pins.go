@@ -3,13 +3,15 @@ package service
 import (
 	"context"
 
+	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/video"
 )
 
-// Pinner pins a gang to a version of its weights. That version stays in the registry at least until release is called.
+// Pinner pins a video's gang to a version of its weights. That version, and any fallback, stays in the registry at
+// least until release is called. The assignment is nil if the weights have no rollout.
 type Pinner interface {
-	Pin(ctx context.Context, spec *gang.Spec, image string) (release func(), err error)
+	PinVideo(ctx context.Context, spec *gang.Spec) (assignment *catalog.Assignment, release func(), err error)
 }
 
 // pin pins the video's weights. The container image is pinned later, when the gang is submitted and its template is read.
@@ -17,7 +19,11 @@ func (s *Service) pin(ctx context.Context, r *video.Record) (release func(), err
 	if s.cfg.Pinner == nil {
 		return func() {}, nil
 	}
-	return s.cfg.Pinner.Pin(ctx, &r.Plan.Gang, "")
+	assignment, release, err := s.cfg.Pinner.PinVideo(ctx, &r.Plan.Gang)
+	if assignment != nil {
+		r.Rollout = &video.Rollout{Assignment: *assignment}
+	}
+	return release, err
 }
 
 // Pinned counts the unfinished videos that use the weights with the given digest.

@@ -13,7 +13,7 @@ import (
 
 // useLargeModel replaces the catalog with a model that needs 16 GPUs to meet its target.
 func useLargeModel(h *harness) {
-	model := catalog.Models[0]
+	model := testCatalog.Models[0]
 	took := map[int]time.Duration{4: 19 * time.Minute, 8: 10 * time.Minute, 16: 4 * time.Minute}
 	model.Measured = video.RunTimeTable{{Size: model.Sizes[0], Seconds: 2, Took: took}}
 	model.Tiers = []video.Tier{{Name: "production", Within: 5 * time.Minute, Price: 1}}

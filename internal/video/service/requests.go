@@ -48,9 +48,14 @@ func (s *Service) Create(ctx context.Context, sub video.Submission) (v video.Vie
 		return v, receipt, err
 	}
 	defer release()
+	return s.store(ctx, run, r, sub, overBudget)
+}
+
+// store stores a new video's images, and passes the video to the state machine.
+func (s *Service) store(ctx context.Context, run *loopRun, r *video.Record, sub video.Submission, overBudget string) (video.View, video.Receipt, error) {
 	if err := s.storeImages(ctx, r, sub); err != nil {
 		s.dropImages(ctx, r)
-		return v, receipt, err
+		return video.View{}, video.Receipt{}, err
 	}
 	resp, err := s.callInRun(ctx, run, func(replyID int) video.Input {
 		return video.Create{Record: *r, Retry: sub.Retry, Keyless: sub.Key == "", OverBudget: overBudget, ReplyID: replyID}
@@ -140,7 +145,7 @@ func (s *Service) Delete(ctx context.Context, id video.ID) error {
 		// This normally removes the prompt before the response. If it fails, the Erase task retries until it succeeds.
 		ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 		defer cancel()
-		_ = s.cfg.Gangs.Redact(ctx, id.GangID())
+		_ = s.redactGangs(ctx, id)
 	}
 	if !errors.Is(err, video.ErrNotFound) {
 		return err
@@ -149,7 +154,7 @@ func (s *Service) Delete(ctx context.Context, id video.ID) error {
 	if err != nil {
 		return err
 	}
-	if err := s.cfg.Gangs.Redact(ctx, id.GangID()); err != nil {
+	if err := s.redactGangs(ctx, id); err != nil {
 		return err
 	}
 	if err := s.markDeleted(ctx, &r); err != nil {

@@ -44,7 +44,7 @@ func TestCreate_RespondsOnlyAfterCommit(t *testing.T) {
 }
 
 func TestService_RefusesRequestsWhenNotLeading(t *testing.T) {
-	s := New(Config{Settings: Settings{Catalog: catalog}})
+	s := New(Config{Settings: Settings{Catalog: testCatalog}})
 	ctx := t.Context()
 	for name, err := range map[string]error{
 		"create":     func() error { _, _, err := s.Create(ctx, submission("a sea")); return err }(),

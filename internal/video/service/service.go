@@ -149,7 +149,7 @@ func (s *Service) runOnce(parent context.Context, leadership Term) error {
 	if err := s.cfg.Endings.Subscribe(ctx, video.Subscribers(snapshot.Endpoints)); err != nil {
 		return err
 	}
-	for _, id := range machine.Live() {
+	for _, id := range machine.LiveGangs() {
 		s.changedGangs.add(id)
 	}
 	var background sync.WaitGroup
@@ -286,6 +286,7 @@ func (s *Service) load(ctx context.Context) (snapshot video.Snapshot, corrupt ma
 	}{
 		{video.Prefix, true, decodeInto(&snapshot.Videos, video.Decode)},
 		{video.UsagePrefix, true, decodeInto(&snapshot.Usage, video.DecodeUsage)},
+		{video.TrialPrefix, true, decodeInto(&snapshot.Trials, video.DecodeTrial)},
 		{video.EndpointPrefix, false, decodeInto(&snapshot.Endpoints, video.DecodeEndpoint)},
 		{video.DeliveryPrefix, false, decodeInto(&snapshot.Deliveries, video.DecodeDelivery)},
 	} {

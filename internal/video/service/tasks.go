@@ -59,13 +59,18 @@ func (s *Service) perform(run *loopRun, a video.Action) {
 		})
 	case video.StartGang:
 		task(submitTask, a.ID, gangTimeout, func(ctx context.Context) video.Input {
-			return video.Started{ID: a.ID, Err: s.submitGang(ctx, a)}
+			return video.Started{ID: a.ID, Gang: a.Gang, Err: s.submitGang(ctx, a)}
 		})
 	case video.StopGang:
 		task(cancelTask, a.ID, gangTimeout, func(ctx context.Context) video.Input {
-			_, err := s.cfg.Gangs.Cancel(ctx, a.ID.GangID())
-			s.changedGangs.add(a.ID)
-			return video.Stopped{ID: a.ID, Err: err}
+			_, err := s.cfg.Gangs.Cancel(ctx, a.Gang)
+			s.changedGangs.add(a.Gang)
+			return video.Stopped{ID: a.ID, Gang: a.Gang, Err: err}
+		})
+	case video.RenderTests:
+		task(submitTask, "", gangTimeout, func(ctx context.Context) video.Input {
+			s.renderTests(ctx, run, a)
+			return nil
 		})
 	case video.Inspect:
 		s.startValidation(run, a)
@@ -76,11 +81,11 @@ func (s *Service) perform(run *loopRun, a video.Action) {
 	case video.Erase:
 		s.validations.remove(a.ID, nil)
 		task(blobTask, a.ID, blobTimeout, func(ctx context.Context) video.Input {
-			return video.Erased{ID: a.ID, Err: errors.Join(s.erase(ctx, a.ID), s.purgeGang(ctx, a.ID, a.Logs))}
+			return video.Erased{ID: a.ID, Err: errors.Join(s.erase(ctx, a.ID), s.purgeGangs(ctx, a.ID, a.Logs))}
 		})
 	case video.Purge:
 		task(blobTask, a.ID, blobTimeout, func(ctx context.Context) video.Input {
-			if err := errors.Join(s.cfg.Blobs.Remove(ctx, video.ManifestKey(a.ID)), s.purgeGang(ctx, a.ID, a.Logs)); err != nil {
+			if err := errors.Join(s.cfg.Blobs.Remove(ctx, video.ManifestKey(a.ID)), s.purgeGangs(ctx, a.ID, a.Logs)); err != nil {
 				s.cfg.Log.Warn("failed to remove a publication fence", "video", a.ID, "error", err)
 			}
 			return nil
@@ -105,21 +110,26 @@ func (s *Service) archive(ctx context.Context, r *video.Record) error {
 
 // submitGang submits a video's gang, unless the gang already exists in Consul or in the archive.
 func (s *Service) submitGang(ctx context.Context, a video.StartGang) error {
-	existing, err := s.cfg.Gangs.Gang(ctx, a.ID.GangID())
+	existing, err := s.cfg.Gangs.Gang(ctx, a.Gang)
 	switch {
 	case errors.Is(err, gang.ErrNotFound):
+		if a.Gang == a.ID.SecondGangID() { // the first gang's output is unwanted, and moderation may have blocked it
+			if err := s.removeOutput(ctx, a.ID.GangID()); err != nil {
+				return err
+			}
+		}
 		_, err = s.cfg.Gangs.Submit(ctx, []gang.Spec{a.Spec})
 	case err == nil && existing.Accepted < a.Accepted-maxClockSkew.Milliseconds():
 		return gang.Refuse("the idempotency key belongs to a deleted video: use a new key for each video")
 	}
-	s.changedGangs.add(a.ID)
+	s.changedGangs.add(a.Gang)
 	return err
 }
 
 // publish writes the video's manifest, which can be written only once. It also succeeds if an earlier attempt or
 // leader has published the same video file.
 func (s *Service) publish(ctx context.Context, fence gang.Fence, a video.Publish) error {
-	manifest := video.Manifest{Video: a.ID, Gang: a.ID.GangID(), Fence: fence, Files: &a.Files}
+	manifest := video.Manifest{Video: a.ID, Gang: a.Gang, Fence: fence, Files: &a.Files}
 	err := s.cfg.Blobs.Publish(ctx, video.ManifestKey(a.ID), manifest)
 	if !errors.Is(err, blob.ErrAlreadyPublished) {
 		return err
@@ -148,22 +158,45 @@ func (s *Service) erase(ctx context.Context, id video.ID) error {
 	if err != nil && !errors.Is(err, blob.ErrAlreadyPublished) {
 		return err
 	}
-	keys := []string{"gangs/" + string(id.GangID()) + ".json"}
-	for _, prefix := range []string{gang.ResultPrefix(id.GangID()), video.InputPrefix(id)} {
-		found, err := s.cfg.Blobs.Keys(ctx, prefix)
-		if err != nil {
+	for _, gangID := range id.GangIDs() {
+		if err := s.removeOutput(ctx, gangID); err != nil {
 			return err
 		}
-		keys = append(found, keys...)
 	}
-	return s.cfg.Blobs.Remove(ctx, keys...)
+	inputs, err := s.cfg.Blobs.Keys(ctx, video.InputPrefix(id))
+	if err != nil {
+		return err
+	}
+	return s.cfg.Blobs.Remove(ctx, inputs...)
 }
 
-// purgeGang redacts the gang of a deleted video and removes its logs. It does nothing if lifetime is nil, as it is
+// removeOutput removes a gang's result and its manifest.
+func (s *Service) removeOutput(ctx context.Context, id gang.ID) error {
+	keys, err := s.cfg.Blobs.Keys(ctx, gang.ResultPrefix(id))
+	if err != nil {
+		return err
+	}
+	return s.cfg.Blobs.Remove(ctx, append(keys, "gangs/"+string(id)+".json")...)
+}
+
+// redactGangs removes the prompt and inputs from a video's gangs.
+func (s *Service) redactGangs(ctx context.Context, id video.ID) error {
+	var errs []error
+	for _, gangID := range id.GangIDs() {
+		errs = append(errs, s.cfg.Gangs.Redact(ctx, gangID))
+	}
+	return errors.Join(errs...)
+}
+
+// purgeGangs redacts the gangs of a deleted video and removes their logs. It does nothing if lifetime is nil, as it is
 // for other videos.
-func (s *Service) purgeGang(ctx context.Context, id video.ID, lifetime *video.Lifetime) error {
+func (s *Service) purgeGangs(ctx context.Context, id video.ID, lifetime *video.Lifetime) error {
 	if lifetime == nil {
 		return nil
 	}
-	return errors.Join(s.cfg.Gangs.Redact(ctx, id.GangID()), ranklog.Remove(ctx, s.cfg.Blobs, id.GangID(), lifetime.Accepted, lifetime.Ended))
+	errs := []error{s.redactGangs(ctx, id)}
+	for _, gangID := range id.GangIDs() {
+		errs = append(errs, ranklog.Remove(ctx, s.cfg.Blobs, gangID, lifetime.Accepted, lifetime.Ended))
+	}
+	return errors.Join(errs...)
 }

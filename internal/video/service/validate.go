@@ -87,7 +87,7 @@ func (s *Service) validate(ctx context.Context, a video.Inspect, v *validationPr
 		return nil
 	}
 	out.Warnings = s.collectWarnings(a, &result.Report)
-	return s.storePreviews(ctx, a.ID, &result.Report, &out.Files)
+	return s.storePreviews(ctx, a.Gang, &result.Report, &out.Files)
 }
 
 // whyInvalid returns the reason why a decoded output is invalid. It returns "" if the output is valid, or could not be checked.
@@ -159,7 +159,7 @@ func (s *Service) collectWarnings(a video.Inspect, report *media.Report) []video
 }
 
 // storePreviews stores the thumbnail and the spritesheet. They replace the runner's own, which have not been moderated.
-func (s *Service) storePreviews(ctx context.Context, id video.ID, report *media.Report, files *video.Files) error {
+func (s *Service) storePreviews(ctx context.Context, id gang.ID, report *media.Report, files *video.Files) error {
 	ctx, cancel := context.WithTimeout(ctx, blobTimeout)
 	defer cancel()
 	for field, content := range map[**gang.Artifact][]byte{&files.Thumbnail: report.Thumbnail, &files.Spritesheet: report.Spritesheet} {
@@ -167,7 +167,7 @@ func (s *Service) storePreviews(ctx context.Context, id video.ID, report *media.
 		if len(content) == 0 {
 			continue
 		}
-		stored, err := s.cfg.Blobs.PutContent(ctx, gang.ResultPrefix(id.GangID()), bytes.NewReader(content), ".jpg", "image/jpeg")
+		stored, err := s.cfg.Blobs.PutContent(ctx, gang.ResultPrefix(id), bytes.NewReader(content), ".jpg", "image/jpeg")
 		if err != nil {
 			return err
 		}

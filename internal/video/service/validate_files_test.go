@@ -51,6 +51,7 @@ func validateFile(t *testing.T, content []byte, plan video.Plan) (*video.Failure
 	s, _ := h.elect()
 	s.cfg.Inspect = media.Inspect
 	var out video.Inspected
-	err = New(s.cfg).validate(t.Context(), video.Inspect{ID: video.ID("video_" + strings.Repeat("a", 26)), Plan: plan, Node: "origin", Output: video.Files{Video: stored}}, new(validationProgress), &out)
+	id := video.ID("video_" + strings.Repeat("a", 26))
+	err = New(s.cfg).validate(t.Context(), video.Inspect{ID: id, Gang: id.GangID(), Plan: plan, Node: "origin", Output: video.Files{Video: stored}}, new(validationProgress), &out)
 	return out.Failure, err
 }

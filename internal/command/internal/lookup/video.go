@@ -37,6 +37,9 @@ func lookupVideo(ctx context.Context, c *client.Client, arg string) (Target, err
 		return Target{}, videoErr
 	}
 	found := Target{ID: string(id.GangID())}
+	if v.Gang != "" { // a video that was rendered again has a second gang
+		found.ID = v.Gang
+	}
 	_, err = c.Gang(ctx, found.ID)
 	switch {
 	case videoErr == nil && IsNotFound(err):
