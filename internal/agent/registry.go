@@ -21,7 +21,7 @@ import (
 // versions of submissions.
 func (a *agent) addModelRegistry(loop *leader.LoopConfig, log hclog.Logger) *registry.Registry {
 	port := registryPort{a}
-	counters := []registry.ResultCounter{port.gangResults}
+	counters := []registry.ResultCounter{port.gangResults, port.videoResults}
 	models := registry.New(registry.Config{Load: port.load, Blobs: a.blobs, Cluster: port, SharedDir: a.nomad.CheckpointDir, Log: log, Counters: counters})
 	a.models = models
 	runOtherServices := loop.WhileLeading
@@ -52,6 +52,13 @@ func (p registryPort) load(ctx context.Context, prefix string) (map[string][]byt
 
 func (p registryPort) gangResults(ctx context.Context, name string, started int64) (map[string]catalog.Results, error) {
 	return p.agent.loop.RolloutResults(ctx, name, started)
+}
+
+func (p registryPort) videoResults(ctx context.Context, name string, started int64) (map[string]catalog.Results, error) {
+	if p.agent.videos == nil {
+		return nil, nil
+	}
+	return p.agent.videos.RolloutResults(ctx, name, started)
 }
 
 // Prefetch implements registry.Cluster.
