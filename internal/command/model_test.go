@@ -34,6 +34,12 @@ func (modelCluster) Prefetch(context.Context, weights.Prefetch) error { return n
 
 func (modelCluster) Declare(context.Context, catalog.Declaration) error { return nil }
 
+func (modelCluster) Warmth(context.Context, string) (catalog.Warmth, error) {
+	return catalog.Warmth{NoRunner: true}, nil
+}
+
+func (modelCluster) WhyBroken(context.Context, string, int64) (string, error) { return "", nil }
+
 func (modelCluster) TypicalGang(string) gang.Spec { return gang.Spec{} }
 
 func (modelCluster) Usage(context.Context, string) (u catalog.Usage, _ error) {
