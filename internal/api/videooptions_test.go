@@ -47,7 +47,7 @@ func TestCreateVideo_AppliesOptionsHoweverTheyAreNested(t *testing.T) {
 		ltxForm("seed=42.0", "seed=", "fps=16", "num_inference_steps=8", "extra_params="+options, "extra_body="+options, "extra_args={}"),
 		`{"extra_body": {"model": "ltx", "prompt": "x", "extra_params": ` + options + `}, "seed": null}`,
 	}
-	for _, group := range []string{"extra_body", "extra_json", "extra_params", "extra_args", "sampling_params", "diffusers_kwargs", "generationConfig", "input"} {
+	for _, group := range []string{"extra_body", "extra_json", "extra_params", "extra_args", "sampling_params", "diffusers_kwargs", "Parameters", "input"} {
 		bodies = append(bodies, ltxJSON(fmt.Sprintf("%q: %s", group, options)), ltxJSON(fmt.Sprintf("%q: %q", group, options)), ltxForm(group+"="+options))
 	}
 	for _, body := range bodies {
@@ -90,6 +90,10 @@ func TestCreateVideo_RefusesNestedOptionsThatCannotBeApplied(t *testing.T) {
 		{ltxJSON(`"reference_url": "https://a.example/a.png"`), "reference_url", "remote URLs"},
 		{ltxForm("input_references="+dataURL(fakePNG), "input_references="+dataURL(fakePNG+"2")), "input_reference", "takes one image"},
 		{ltxJSON(`"refiner": {"stages": [{"num_inference_steps": 4}]}`), "refiner", "contains the option num_inference_steps"},
+		{ltxJSON(`"upscale_config": {"width": 512, "height": 512}`), "upscale_config", "contains the option height"},
+		{ltxJSON(`"audio_params": {"duration": 5}`), "audio_params", "contains the option duration"},
+		{ltxForm("audio_params[seed]=1"), "audio_params", "contains the option seed"},
+		{ltxJSON(`"extra_body": {"input": {"seed": 1` + strings.Repeat(" ", 256<<10) + `}}`), "extra_body.input", "exceeds 256 KiB"},
 		{ltxForm("noise[first][seed]=1"), "noise", "contains the option seed"},
 		{ltxForm("seed=1", `extra_params={"seed": 2}`), "seed", "seed (1) conflicts with extra_params.seed (2)"},
 		{ltxForm("guidance_scale=2", "guidance_scale=3"), "guidance_scale", "conflicts"},
@@ -98,7 +102,7 @@ func TestCreateVideo_RefusesNestedOptionsThatCannotBeApplied(t *testing.T) {
 		{ltxJSON(`"size": "832x480", "video_params": {"width": 512, "height": 512}`), "size", "conflicts with width"},
 		{ltxForm("metadata[a]=1", "metadata[a]=2"), "metadata", "two different values"},
 		{ltxJSON(`"extra_body": {"tenant": "other"}`), "tenant", "belongs to tenant"},
-		{ltxForm(strings.Repeat("extra.", 7) + "seed=1"), "extra", "more than 6 levels"},
+		{ltxForm(strings.Repeat("input.", 7) + "seed=1"), "input", "more than 6 levels"},
 		// The model plain would ignore these values at the top level.
 		{`{"prompt": "x", "video_params": {"fps": 60}}`, "fps", "available: 16"},
 		{`{"prompt": "x", "video_params": {"num_frames": 81}, "num_frames": 81}`, "num_frames", "available"},
@@ -108,7 +112,7 @@ func TestCreateVideo_RefusesNestedOptionsThatCannotBeApplied(t *testing.T) {
 		for _, path := range []string{"/v1/videos", "/v1/videos/estimate"} {
 			output, response := postLenient[client.ErrorBody](t, s, path, c.body)
 			if e := output.Error; response.StatusCode != http.StatusBadRequest || e.Param == nil || *e.Param != c.param || !strings.Contains(e.Message, c.want) {
-				t.Errorf("%s %q: %s %q, want %q for %s", path, c.body, response.Status, e.Message, c.want, c.param)
+				t.Errorf("%s %.200q: %s %q, want %q for %s", path, c.body, response.Status, e.Message, c.want, c.param)
 			}
 		}
 	}
@@ -125,8 +129,8 @@ func TestRemixVideo_RefusesNestedOptions(t *testing.T) {
 
 func TestVideo_KeepsItsIgnoredFields(t *testing.T) {
 	s := newInputAgent(t)
-	want := []string{"flow_shift", "client", "extra_note", "mask"}
-	body := ltxJSON(`"flow_shift": 5, "client": {"model": "phone"}, "extra_note": "hi", "flow_shift": 6, "mask": {"image_url": "x"}`)
+	want := []string{"flow_shift", "client", "extra_note", "mask", "log_config"}
+	body := ltxJSON(`"flow_shift": 5, "client": {"model": "phone"}, "extra_note": "hi", "flow_shift": 6, "mask": {"image_url": "x"}, "log_config": {"tier": "batch"}`)
 	created, _ := postLenient[client.Video](t, s, "/v1/videos", body)
 	s.setState(t, video.ID(created.ID), video.Succeeded, nil)
 	path := "/v1/videos/" + created.ID

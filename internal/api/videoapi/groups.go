@@ -13,9 +13,13 @@ import (
 // Other video servers take options in groups, such as extra_params or diffusers_kwargs. A field in a group means the
 // same as at the top level, except that it is never ignored: it is applied, or the request is refused.
 
-// groupWords mark a group if its name contains one. Other objects are not opened, because their fields describe
-// something else. For example, the width in "upscale": {"width": 1920} is not the width to render.
-var groupWords = []string{"extra", "param", "args", "option", "config", "setting", "input"}
+// groupNames lists the groups. Other objects are not opened, because their fields may describe something else. For
+// example, the width in "upscale_config": {"width": 1920} is not the width to render.
+var groupNames = []string{
+	"extra_body", "extra_params", "extra_args", "sampling_params", "parameters", "input",
+	"extra_json", "diffusers_kwargs", "cache_dit_params", "skip_softmax_params", // SGLang
+	"video_params", "sampling_params_list", // vLLM-Omni
+}
 
 const (
 	// maxNesting limits the groups around a field.
@@ -27,10 +31,7 @@ const (
 // isGroupName reports whether a field with this name may be a group. A field that a model accepts is never one.
 func (b *videoBody) isGroupName(name string) bool {
 	name = strings.ToLower(shortName(name))
-	if slices.Contains(imageFields, name) || b.dependsOnModel(name) {
-		return false
-	}
-	return slices.ContainsFunc(groupWords, func(word string) bool { return strings.Contains(name, word) })
+	return slices.Contains(groupNames, name) && !b.dependsOnModel(name)
 }
 
 // addGroup adds the fields in f, if f is a group or a member of one. It accepts an object, an object in a string, and
@@ -52,6 +53,10 @@ func (b *videoBody) addGroup(f rawField) (isGroup bool, err error) {
 		f.sent = strings.Replace(f.sent[end+1:], "]", "", 1)
 		f.groups = groups
 		return true, b.add(f)
+	}
+	// Each level holds its own copies of the content, so only the outermost group may be large enough for an image.
+	if len(f.groups) > 0 && len(f.content) > maxJSONFieldBytes {
+		return true, rest.Invalid(f.path(), "%s exceeds %d KiB: send images as top-level fields", f.path(), maxJSONFieldBytes>>10)
 	}
 	content := f.unquoted()
 	if !bytes.HasPrefix(content, []byte("{")) {
