@@ -162,3 +162,15 @@ func TestRemixVideo_DoesNotKeepARoutedVersion(t *testing.T) {
 		t.Errorf("%s: the remix has version %q, want the current one", response.Status, remix.Version)
 	}
 }
+
+func TestRemixVideo_RefusesAVersionOfAnotherModel(t *testing.T) {
+	s := newVersionedAgent(t)
+	s.choosingTenant = "acme"
+	s.setState(t, s.ourVideo, video.Succeeded, func(v *video.View) { v.Plan.Model = "plain" })
+	for _, model := range []string{"wan-2.2@b184", "wan@b184", "tuned@b184"} {
+		got, response := postLenient[client.ErrorBody](t, s, "/v1/videos/"+string(s.ourVideo)+"/remix", requestFor(model))
+		if response.StatusCode != http.StatusBadRequest || !strings.Contains(got.Error.Message, "plain@VERSION") {
+			t.Errorf("%s: %s %q, want a refusal that names the original's model", model, response.Status, got.Error.Message)
+		}
+	}
+}

@@ -44,6 +44,9 @@ func (s *API) remixVideo(w http.ResponseWriter, r *http.Request) error {
 		return videoProblem(err)
 	}
 	if m, err := s.videos.Catalog().Find(sub.Request.Model); err == nil { // planning reports an unknown model
+		if err := s.checkSameModel(m, &original.Record); err != nil {
+			return err
+		}
 		ignored, err := body.ignoreUnused(m)
 		if err != nil {
 			return err
@@ -73,7 +76,17 @@ func (b *videoBody) remixModel(original *video.Record) (string, error) {
 	if video.NamesVersion(original.Request.Model) {
 		return original.Plan.PinnedModel(), nil
 	}
-	return cmp.Or(original.Plan.Model, original.Request.Model), nil
+	return modelOf(original), nil
+}
+
+func modelOf(v *video.Record) string { return cmp.Or(v.Plan.Model, v.Request.Model) }
+
+// checkSameModel refuses a remix whose version belongs to a different model than the original's.
+func (s *API) checkSameModel(m *video.Model, original *video.Record) error {
+	if same, err := s.videos.Catalog().Find(modelOf(original)); err == nil && same.Name == m.Name {
+		return nil
+	}
+	return rest.Invalid("model", "a remix cannot change the model to %s: omit model, or send %s@VERSION", m.Name, modelOf(original))
 }
 
 // loadImages reads a video's images into a new request, which stores its own copies.
