@@ -143,14 +143,10 @@ func TestPushFromRun_Checkpoint(t *testing.T) {
 	hardLink := weightsFile
 	hardLink.Path = "model/tied"
 	g.save(treeOf(weightsFile, hardLink, g.putFile("model/empty", "", 1), g.putFile("optimizer", "o", 1),
-		checkpoint.File{Path: "model/best", Mode: fs.ModeSymlink, Target: "weights"},
-		checkpoint.File{Path: "model/log", Mode: fs.ModeSymlink, Target: "/tmp/log"}))
+		checkpoint.File{Path: "model/best", Mode: fs.ModeSymlink, Target: "weights"}))
 	g.succeed("download -checkpoint GANG " + g.target)
 	g.wantSameVersion("GANG:checkpoint", g.target)
 	g.wantSameVersion("GANG:checkpoint/model", g.target+"/model")
-	if _, _, errOut := g.run("model push clip -from GANG:checkpoint"); !strings.Contains(errOut, `omitted the link "model/log"`) {
-		t.Errorf("no warning about the link that leads outside: %s", errOut)
-	}
 
 	newer := g.nextManifest()
 	newer.At++

@@ -75,6 +75,7 @@ func runOf(push catalog.RunPush, selected runfiles.Selection) catalog.Run {
 	}
 	if selected.Checkpoint != nil {
 		run.Saved = selected.Checkpoint.At
+		run.Partial = selected.OmitsLinks
 	} else {
 		run.Partial = push.Partial
 	}

@@ -40,7 +40,7 @@ func (r *Registry) PushFromRun(ctx context.Context, push catalog.RunPush) (catal
 }
 
 // runPushes runs the pushes from runs during one term. A job lasts only while requests ask for it, so that a push
-// that its user has interrupted does not create a version.
+// that its user interrupts during the copy does not create a version.
 type runPushes struct {
 	termCtx context.Context
 	content *contentStore

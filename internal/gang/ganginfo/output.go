@@ -13,6 +13,8 @@ type OutputListing struct {
 	Warnings []string
 	// Incomplete is true if regular files are missing.
 	Incomplete bool
+	// OmittedLinks holds paths of links that were not stored, because their targets are not in the output.
+	OmittedLinks []string
 	// UploadingUntil is the latest deadline of the uploads in progress, in Unix milliseconds, or 0.
 	UploadingUntil int64
 }

@@ -46,6 +46,9 @@ type Manifest struct {
 	Warning string `json:"warning,omitempty"`
 	// Incomplete is true if a regular file was not stored.
 	Incomplete bool `json:"incomplete,omitempty"`
+	// OmittedLinks and OmittedCheckpointLinks name links that were not stored, because their targets are elsewhere.
+	OmittedLinks           []string `json:"omitted_links,omitempty"`
+	OmittedCheckpointLinks []string `json:"omitted_checkpoint_links,omitempty"`
 	// Unflushed is true if the node restarted before the files were synced to its disk, so any of them may be truncated.
 	Unflushed bool `json:"unflushed,omitempty"`
 	// Deadline is the time by which an upload in progress must report again, in Unix milliseconds.

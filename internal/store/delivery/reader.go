@@ -170,6 +170,11 @@ func (all deliveries) listing(g *gang.Record, include func(attempt int) bool) ga
 		for _, part := range m.Parts {
 			out.Parts = append(out.Parts, placePart(part, ref, out.Attempt, g))
 		}
+		out.OmittedLinks = append(out.OmittedLinks, m.OmittedLinks...)
+		checkpointFolder := placePart(gang.OutputPart{Checkpoint: true}, ref, out.Attempt, g).Folder
+		for _, name := range m.OmittedCheckpointLinks {
+			out.OmittedLinks = append(out.OmittedLinks, path.Join(checkpointFolder, name))
+		}
 		if m.Deadline > gang.Millis(time.Now()) {
 			out.UploadingUntil = max(out.UploadingUntil, m.Deadline)
 		} else if m.Deadline != 0 {

@@ -58,6 +58,8 @@ func (u Upload) Put(ctx context.Context, store *blob.Store) error {
 			warnings = append(warnings, warning)
 		}
 	}
+	m.OmittedLinks = u.Files.OmittedLinks()
+	m.OmittedCheckpointLinks = u.Checkpoint.OmittedLinks()
 	m.Warning = strings.Join(warnings, "; ")
 	return store.Replace(ctx, u.key(), gang.Encode(m), "application/json")
 }

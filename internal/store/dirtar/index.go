@@ -2,9 +2,11 @@ package dirtar
 
 import (
 	"archive/tar"
+	"errors"
 	"io"
 	"io/fs"
 	"path"
+	"strings"
 
 	"github.com/gangd/gangd/internal/gang"
 )
@@ -49,23 +51,54 @@ type partEntry struct {
 	offset, bytes int64
 }
 
-// ReadContents lists a part. It seeks past the content of its files.
-func ReadContents(part gang.OutputPart, r io.ReadSeeker) (Contents, error) {
+// entryOverheadBytes estimates the memory that an entry needs in Contents and in an Index, besides its paths.
+const entryOverheadBytes = 512
+
+func (e partEntry) memoryBytes() int { return entryOverheadBytes + len(e.name) + len(e.target) }
+
+// MemoryBytes estimates the memory that is needed to list and merge a part.
+func (c Contents) MemoryBytes() (total int) {
+	for _, e := range c {
+		total += e.memoryBytes()
+	}
+	return total
+}
+
+// ErrTooManyEntries means that the contents of a part exceed the limit of ReadContents.
+var ErrTooManyEntries = errors.New("too many entries")
+
+// ContentsKey identifies the contents of a part. The object's key is not enough, because single files with the same
+// content share an object.
+type ContentsKey struct{ object, file string }
+
+// ContentsKeyOf returns the key of a part's contents.
+func ContentsKeyOf(part gang.OutputPart) ContentsKey { return ContentsKey{part.Key, part.File} }
+
+// ReadContents lists the entries of a part whose names start with prefix, up to a MemoryBytes of limit. It seeks past
+// the content of files.
+func ReadContents(part gang.OutputPart, r io.ReadSeeker, prefix string, limit int) (Contents, error) {
 	var contents Contents
 	err := readPart(part, r, func(h *tar.Header, _ io.Reader) error {
+		if !strings.HasPrefix(h.Name, prefix) {
+			return nil
+		}
 		offset, err := r.Seek(0, io.SeekCurrent)
-		contents = append(contents, partEntry{name: h.Name, target: h.Linkname, typeflag: h.Typeflag, offset: offset, bytes: h.Size})
+		entry := partEntry{name: h.Name, target: h.Linkname, typeflag: h.Typeflag, offset: offset, bytes: h.Size}
+		limit -= entry.memoryBytes()
+		if limit < 0 {
+			return ErrTooManyEntries
+		}
+		contents = append(contents, entry)
 		return err
 	})
 	return contents, err
 }
 
-// MergeIndex returns the directory that Merge would write. contents is keyed by the parts' keys. equal compares two
-// versions of a file that have the same size.
-func MergeIndex(parts []gang.OutputPart, contents map[string]Contents, equal func(existing, created Extent) bool) (Index, error) {
+// MergeIndex returns the directory that Merge would write. equal compares two versions of a file that have the same size.
+func MergeIndex(parts []gang.OutputPart, contents map[ContentsKey]Contents, equal func(existing, created Extent) bool) (Index, error) {
 	index := Index{}
 	err := merge(indexFolder{index, ".", equal}, parts, func(part gang.OutputPart, add func(*tar.Header, Extent) error) error {
-		for _, e := range contents[part.Key] {
+		for _, e := range contents[ContentsKeyOf(part)] {
 			header := &tar.Header{Name: e.name, Linkname: e.target, Typeflag: e.typeflag}
 			if err := add(header, Extent{part.Artifact(), e.offset, e.bytes}); err != nil {
 				return err

@@ -75,7 +75,8 @@ type Listing struct {
 	skippedNames []string
 	skipped      int
 	// incomplete is true if a regular file may be among the skipped entries.
-	incomplete bool
+	incomplete   bool
+	omittedLinks omittedLinks
 }
 
 // Add lists a source, and takes ownership of its root. It works breadth first, so that a deep cache cannot use up
@@ -106,6 +107,7 @@ func (l *Listing) Add(ctx context.Context, s Source) {
 				dir.hasOmitted = true
 			} else if err := e.inspect(&last, s.Paths); hasNoContent(err) && s.Baseline["."].OnlyNew {
 				dir.hasOmitted = true
+				l.omittedLinks.record(e.Name, err)
 			} else if err != nil {
 				l.Skip(e.Name, err)
 			} else if len(l.Entries)+len(links.targets) == MaxEntries {
@@ -179,6 +181,7 @@ func (l *Listing) Skip(name string, reason error) {
 	if !hasNoContent(reason) {
 		l.incomplete = true
 	}
+	l.omittedLinks.record(name, reason)
 	l.skipped++
 	if l.skipped <= maxNamed {
 		l.skippedNames = append(l.skippedNames, fmt.Sprintf("%.150q (%.200s)", name, reason))
@@ -198,6 +201,10 @@ func (l *Listing) Warning() string {
 
 // Incomplete reports whether a regular file may have been skipped.
 func (l *Listing) Incomplete() bool { return l.incomplete }
+
+// OmittedLinks returns the names of links that were left out because their targets are not in the listing. If there
+// are many, it returns only the first few of each folder.
+func (l *Listing) OmittedLinks() []string { return l.omittedLinks.names }
 
 // Empty reports whether nothing was listed or skipped.
 func (l *Listing) Empty() bool { return len(l.Entries) == 0 && l.skipped == 0 }

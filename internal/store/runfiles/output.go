@@ -5,7 +5,9 @@ import (
 	"crypto/sha256"
 	"errors"
 	"io"
+	"io/fs"
 	"path"
+	"path/filepath"
 	"slices"
 	"sync"
 
@@ -15,16 +17,22 @@ import (
 	"github.com/gangd/gangd/internal/store/pieces"
 )
 
+// maxListingBytes limits the leader's memory for listing one output, over all its members and attempts. It is enough
+// for about 450,000 files.
+const maxListingBytes = 256 << 20
+
 // output is the listed output of a gang.
 type output struct {
 	parts    []gang.OutputPart
-	contents map[string]dirtar.Contents
+	contents map[dirtar.ContentsKey]dirtar.Contents
 	// allVersions is the merged directory, if no two versions of a file are equal.
 	allVersions dirtar.Index
 	// collisions holds the pairs of versions that may be equal, because they have the same size.
 	collisions [][2]dirtar.Extent
-	incomplete bool
-	warnings   []string
+	// omittedLinks holds paths of links that the nodes did not store.
+	omittedLinks []string
+	incomplete   bool
+	warnings     []string
 }
 
 func (o output) has(name string) bool {
@@ -32,8 +40,8 @@ func (o output) has(name string) bool {
 	return found
 }
 
-// listOutput lists the parts that a download would merge.
-func (r Reader) listOutput(ctx context.Context, g *gang.Record) (output, error) {
+// listOutput lists the parts that a download would merge. It leaves out the entries whose names lack the prefix.
+func (r Reader) listOutput(ctx context.Context, g *gang.Record, prefix string) (output, error) {
 	if g.State == gang.Succeeded && g.Artifact != nil && len(g.Outputs) == 0 { // a runner has named one file as the result
 		return output{allVersions: dirtar.Index{"output" + path.Ext(g.Artifact.Key): wholeObject(*g.Artifact)}}, nil
 	}
@@ -44,7 +52,7 @@ func (r Reader) listOutput(ctx context.Context, g *gang.Record) (output, error) 
 	if listing.UploadingUntil != 0 {
 		return output{}, uploadingError(g.ID)
 	}
-	out := output{contents: map[string]dirtar.Contents{}, incomplete: listing.Incomplete, warnings: listing.Warnings}
+	out := output{omittedLinks: listing.OmittedLinks, incomplete: listing.Incomplete, warnings: listing.Warnings}
 	// The checkpoint directory of an earlier attempt does not count as a result on its own.
 	isResult := func(p gang.OutputPart) bool {
 		return g.State != gang.Succeeded || !p.Checkpoint || p.Attempt == g.Attempt
@@ -52,14 +60,11 @@ func (r Reader) listOutput(ctx context.Context, g *gang.Record) (output, error) 
 	if slices.ContainsFunc(listing.Parts, isResult) {
 		out.parts = listing.Parts
 	}
-	for _, part := range out.parts {
-		if _, listed := out.contents[part.Key]; listed {
-			continue
-		}
-		out.contents[part.Key], err = r.readContents(ctx, g.ID, part)
-		if err != nil {
-			return output{}, err
-		}
+	out.contents, err = r.readAllContents(ctx, g.ID, out.parts, prefix)
+	if errors.Is(err, dirtar.ErrTooManyEntries) {
+		return output{}, gang.Refuse("the output of %s has too many files for -from: use gangd download, and push the directory", g.ID)
+	} else if err != nil {
+		return output{}, err
 	}
 	out.allVersions, err = dirtar.MergeIndex(out.parts, out.contents, func(existing, created dirtar.Extent) bool {
 		if existing != created {
@@ -70,20 +75,42 @@ func (r Reader) listOutput(ctx context.Context, g *gang.Record) (output, error) 
 	return out, err
 }
 
-func (r Reader) readContents(ctx context.Context, id gang.ID, part gang.OutputPart) (dirtar.Contents, error) {
+// readAllContents lists the parts, within maxListingBytes. Equal parts are read once, but each counts against the
+// limit, because each can add entries to the merged directory.
+func (r Reader) readAllContents(ctx context.Context, id gang.ID, parts []gang.OutputPart, prefix string) (map[dirtar.ContentsKey]dirtar.Contents, error) {
+	all := make(map[dirtar.ContentsKey]dirtar.Contents)
+	remaining := maxListingBytes
+	for _, part := range parts {
+		key := dirtar.ContentsKeyOf(part)
+		if _, listed := all[key]; !listed {
+			contents, err := r.readContents(ctx, id, part, prefix, remaining)
+			if err != nil {
+				return nil, err
+			}
+			all[key] = contents
+		}
+		remaining -= all[key].MemoryBytes()
+		if remaining < 0 {
+			return nil, dirtar.ErrTooManyEntries
+		}
+	}
+	return all, nil
+}
+
+func (r Reader) readContents(ctx context.Context, id gang.ID, part gang.OutputPart, prefix string, limit int) (dirtar.Contents, error) {
 	a := part.Artifact()
 	if !a.IsResultOf(id) && !a.IsPartOf(id) && !a.IsFinalContentOf(id) {
 		return nil, gang.Refuse("the output of %s lists %s, which does not belong to it", id, a.Key)
 	}
 	if part.File != "" {
-		return dirtar.ReadContents(part, io.NewSectionReader(nil, 0, 0)) // a single file has no headers to read
+		return dirtar.ReadContents(part, io.NewSectionReader(nil, 0, 0), prefix, limit) // a single file has no headers to read
 	}
 	archive, err := pieces.OpenVerified(ctx, r.Store, a)
 	if err != nil {
 		return nil, err
 	}
 	defer archive.Close()
-	return dirtar.ReadContents(part, archive)
+	return dirtar.ReadContents(part, archive, prefix, limit)
 }
 
 // selectOutput selects a path of the output. Equal versions of a file count once, as in a download. To find them, it
@@ -92,7 +119,7 @@ func (r Reader) selectOutput(ctx context.Context, q Query, out output) (Selectio
 	if len(out.allVersions) == 0 {
 		return Selection{}, errNoFiles
 	}
-	selected, err := selectIn(out.allVersions, q.Path, q.Skip)
+	selected, err := out.selectIn(out.allVersions, q)
 	if err != nil {
 		return selected, err
 	}
@@ -104,12 +131,23 @@ func (r Reader) selectOutput(ctx context.Context, q Query, out output) (Selectio
 		merged, mergeErr := dirtar.MergeIndex(out.parts, out.contents, func(existing, created dirtar.Extent) bool {
 			return existing == created || sums[existing] != "" && sums[existing] == sums[created]
 		})
-		selected, err = selectIn(merged, q.Path, q.Skip)
+		selected, err = out.selectIn(merged, q)
 		err = errors.Join(mergeErr, err)
 	}
 	selected.Path = q.Path
 	selected.Warnings = append(selected.Warnings, out.warnings...)
 	return selected, err
+}
+
+// selectIn selects the query's path in a merge of the output. It first adds the omitted links to the index, as links
+// that lead outside, unless another member or attempt has supplied their paths.
+func (o output) selectIn(index dirtar.Index, q Query) (Selection, error) {
+	for _, name := range o.omittedLinks {
+		if _, supplied := index[name]; !supplied && filepath.IsLocal(name) {
+			index.Add(name, dirtar.Node{Type: fs.ModeSymlink, Target: "/"})
+		}
+	}
+	return selectIn(index, q.Path, q)
 }
 
 // collisionsOf returns the selected files that may repeat another version, and those other versions.

@@ -39,7 +39,7 @@ type Query struct {
 	Gang *gang.Record
 	// Path is clean and relative. "." is the whole output or, if a gang has succeeded without any, its checkpoint.
 	Path string
-	// Partial accepts output that may lack files, or whose files may be cut short.
+	// Partial accepts output that may lack files, or whose files may be cut short. It also omits the links that lead outside.
 	Partial bool
 	// CheckpointErr says why the gang's checkpoint cannot be read, or is nil.
 	CheckpointErr error
@@ -61,6 +61,8 @@ type Selection struct {
 	Files []File
 	// Checkpoint is set if the files are from a checkpoint.
 	Checkpoint *gang.Saved
+	// OmitsLinks is true if a link that leads outside was left out.
+	OmitsLinks bool
 	Warnings   []string
 }
 
@@ -77,12 +79,20 @@ func (r Reader) Select(ctx context.Context, q Query) (Selection, error) {
 	case unusable != nil:
 		return Selection{}, unusable
 	}
-	out, err := r.listOutput(ctx, g)
+	if folder == gang.CheckpointFolder {
+		// The rest of the output is needed only if it has its own folder of that name.
+		named, err := r.listOutput(ctx, g, folder)
+		if err != nil {
+			return Selection{}, err
+		}
+		if !named.has(folder) {
+			return r.selectCheckpoint(ctx, q, inCheckpoint)
+		}
+	}
+	out, err := r.listOutput(ctx, g, "")
 	switch {
 	case err != nil:
 		return Selection{}, err
-	case folder == gang.CheckpointFolder && !out.has(folder):
-		return r.selectCheckpoint(ctx, q, inCheckpoint)
 	case out.incomplete && !q.Partial:
 		return Selection{}, gang.Refuse("the output of %s is incomplete (%s); to push it anyway, use -partial", g.ID, strings.Join(out.warnings, "; "))
 	}
@@ -135,7 +145,7 @@ func (r Reader) selectCheckpoint(ctx context.Context, q Query, name string) (Sel
 	} else if err != nil {
 		return Selection{}, err
 	}
-	selected, err := selectIn(checkpointIndex(files), name, q.Skip)
+	selected, err := selectIn(checkpointIndex(files), name, q)
 	if err != nil {
 		return Selection{}, gang.Refuse("the checkpoint of %s %v", q.Gang.ID, err)
 	}

@@ -31,14 +31,14 @@ type selector struct {
 	index dirtar.Index
 	// children maps each folder to the sorted paths of its entries.
 	children map[string][]string
-	skip     func(name string, isFolder bool) bool
+	query    Query
 	visited  int
 	result   Selection
 }
 
 // selectIn returns the files of a folder, or a single file. Its errors are of type pathError.
-func selectIn(index dirtar.Index, name string, skip func(name string, isFolder bool) bool) (Selection, error) {
-	s := &selector{index: index, children: map[string][]string{}, skip: skip}
+func selectIn(index dirtar.Index, name string, q Query) (Selection, error) {
+	s := &selector{index: index, children: map[string][]string{}, query: q}
 	for _, entry := range slices.Sorted(maps.Keys(index)) {
 		s.children[path.Dir(entry)] = append(s.children[path.Dir(entry)], entry)
 	}
@@ -132,21 +132,35 @@ func (s *selector) add(entry, selectedAs string, parents []string) error {
 	if s.visited > dirtar.MaxEntries { // links to folders can multiply the entries
 		return pathError(fmt.Sprintf("has more than %d entries in that path", dirtar.MaxEntries))
 	}
-	if s.skip(selectedAs, s.isFolder(entry)) {
+	if s.query.Skip(selectedAs, s.isFolder(entry)) {
 		return nil
 	}
 	resolved, err := s.resolve(entry)
 	switch {
-	case errors.Is(err, errLeadsOutside): // a download omits such a link too
-		if len(s.result.Warnings) < maxNamesShown {
-			s.result.Warnings = append(s.result.Warnings, fmt.Sprintf("omitted the link %q, because its target is outside the checkpoint", entry))
-		}
+	case errors.Is(err, errLeadsOutside):
+		return s.omitLink(entry)
 	case err != nil:
 		return pathError(fmt.Sprintf("has a broken link %q, to %q", entry, s.index[entry].Target))
 	case s.isFolder(resolved):
 		return s.addFolder(resolved, selectedAs, parents)
 	default:
 		s.result.Files = append(s.result.Files, File{selectedAs, s.index[resolved].Content})
+	}
+	return nil
+}
+
+// omitLink handles a link that leads outside, whose content the model would lack. A hidden link, such as uv's .venv,
+// belongs to a tool instead of the model.
+func (s *selector) omitLink(entry string) error {
+	if strings.HasPrefix(path.Base(entry), ".") {
+		return nil
+	}
+	if !s.query.Partial {
+		return pathError(fmt.Sprintf("has a link %q that leads outside it: make the gang copy those files, or use -partial to push without them", entry))
+	}
+	s.result.OmitsLinks = true
+	if len(s.result.Warnings) < maxNamesShown {
+		s.result.Warnings = append(s.result.Warnings, fmt.Sprintf("omitted the link %q, because its target was not stored", entry))
 	}
 	return nil
 }
