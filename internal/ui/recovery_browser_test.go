@@ -42,8 +42,6 @@ func awaitCardPart(prompt, selector, text string) uitest.Action {
 	return uitest.Until(fmt.Sprintf(`%s?.querySelector(%q)?.textContent.includes(%q)`, uitest.Card(prompt), selector+":not([hidden])", text))
 }
 
-var returnToPage = script(`void dispatchEvent(new Event("focus"))`)
-
 func TestPage_DropsVideosThatWereDeletedElsewhere(t *testing.T) {
 	s := newFakeServer(t, time.Hour)
 	var videos []*fakeVideo
@@ -55,7 +53,8 @@ func TestPage_DropsVideosThatWereDeletedElsewhere(t *testing.T) {
 	do(awaitVisible("#more"), uitest.Click("#more", "Show older videos"), uitest.Until(uitest.Card("Kite 0")), script(`scrollTo(0, document.body.scrollHeight)`))
 	for _, i := range []int{29, 15, 1} { // the newest, one on the first page, and one on the second
 		s.delete(videos[i])
-		do(returnToPage, uitest.Until(`!`+uitest.Card(fmt.Sprint("Kite ", i))))
+		// Each round looks at only a few older videos, so the user returns to the page until it is this one's turn.
+		do(uitest.Until(`dispatchEvent(new Event("focus")) && !` + uitest.Card(fmt.Sprint("Kite ", i))))
 	}
 	do(uitest.Until(`document.querySelectorAll("#videos > li").length === 27`))
 }
@@ -122,6 +121,16 @@ func TestPage_ReturnsARejectedRequestToTheForm(t *testing.T) {
 	do(uitest.Write(" at dawn"), uitest.Submit(), uitest.Until(uitest.Card("A fight at dawn")), uitest.Write("A draft"))
 	rejectLast()
 	do(awaitCardPart("A fight at dawn", ".note", "violence"), awaitPrompt("A draft"), uitest.Press("A fight at dawn", "edit"), awaitPrompt("A fight at dawn"))
+
+	// An earlier video does not get the image that is in the form.
+	s.locked(func() {
+		v := s.videos[0]
+		v.fields["prompt"] = "A duel"
+		v.fields["model"] = "wan@b184"
+	})
+	do(uitest.Until(`dispatchEvent(new Event("focus")) && `+uitest.Card("A duel")), uitest.Press("A duel", "edit"), awaitPrompt("A duel"),
+		uitest.Until(`document.getElementById("input_reference").files.length === 0`),
+		awaitText("composer-note", "Images were not restored"), awaitText("composer-note", "does not offer wan@b184"))
 }
 
 func TestPage_ClearsAnErrorWhenItsFieldChanges(t *testing.T) {

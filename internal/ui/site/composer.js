@@ -12,6 +12,7 @@ const form = document.getElementById("composer");
 const fields = form.elements;
 const button = form.querySelector("button.main");
 const picture = document.getElementById("picture");
+const note = document.getElementById("composer-note");
 const encoder = new TextEncoder();
 const inputs = new InputFields(document.getElementById("inputs"));
 const estimate = new Estimate(document.getElementById("estimate"));
@@ -31,6 +32,7 @@ export async function compose(made) {
     made(video) {
       lastSent = { id: video.id, images: Object.entries(wish()).filter(([, value]) => value instanceof File) };
       fields.prompt.value = "";
+      show(note, "");
       inputs.clearImages();
       dropPicture();
       if (matchMedia("(pointer: fine)").matches) { // elsewhere it would open a keyboard over the new video
@@ -67,34 +69,57 @@ export async function compose(made) {
   offer();
 }
 
-/** edit puts the request of a video that failed back into the form. Only the last video's images are still at hand. */
+/** edit replaces the form's content with the request of a video that failed, and says what it could not restore. */
 export function edit(video) {
   refused(null);
   const name = [video.model, video.model_version].find((id) => models.some((m) => m.id === id));
-  if (name && name !== fields.model.value) {
+  if (name) {
     fields.model.value = name;
-    offer();
   }
-  for (const [field, file] of lastSent?.id === video.id ? lastSent.images : []) {
+  dropPicture();
+  if (model()) {
+    offer(); // which also resets the model's inputs
+  }
+  const { prompt, size, seconds, tier, fps } = video;
+  const values = Object.entries({ ...video.inputs, prompt, size, seconds, tier, fps }).filter(([, value]) => value !== undefined);
+  const notes = [];
+  if (video.model !== fields.model.value) {
+    notes.push(`The form does not offer ${video.model}, so it uses ${fields.model.value}.`);
+  }
+  notes.push(...restoreImages(video));
+  for (const [field, value] of values) {
+    const isFixed = fields.namedItem(field)?.options?.length === 0; // the model has no choice of it
+    if (!isFixed && !setField(field, { value: String(value) })) {
+      notes.push(`Not restored: ${field} (${value}).`);
+    }
+  }
+  show(note, notes.join(" "));
+  fields.prompt.focus();
+}
+
+/** restoreImages puts a video's images into the form, and returns notes on what is missing. Only the last video's images are still at hand. */
+function restoreImages(video) {
+  if (lastSent?.id !== video.id) {
+    const takesImages = !picture.hidden || model()?.inputs?.some((input) => input.type === "image");
+    return takesImages ? ["Images were not restored. If the video had any, add them again."] : [];
+  }
+  for (const [field, file] of lastSent.images) {
     const files = new DataTransfer();
     files.items.add(file);
     setField(field, { files: files.files });
   }
-  const { prompt, size, seconds, tier, fps } = video;
-  for (const [field, value] of Object.entries({ ...video.inputs, prompt, size, seconds, tier, fps })) {
-    setField(field, { value: String(value) });
-  }
-  fields.prompt.focus();
+  return [];
 }
 
-/** setField changes a control as a user would. It does nothing if the form lacks the control, or a menu lacks the value. */
+/** setField changes a control as a user would. It returns false if the form lacks the control, or a menu lacks the value. */
 function setField(name, properties) {
   const control = fields.namedItem(name);
   if (!control || control.options && ![...control.options].some((option) => option.value === properties.value)) {
-    return;
+    return false;
   }
   Object.assign(control, properties);
   control.dispatchEvent(new Event("input", { bubbles: true }));
+  return true;
 }
 
 /** rejected returns the last request to the form if moderation has refused it, unless the user has begun another. */

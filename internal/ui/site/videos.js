@@ -9,7 +9,7 @@ import { sentence } from "./words.js";
 const pageSize = 20;
 const maxPageSize = 100;
 const maxStreams = 4; // a browser has six connections for a server on HTTP/1.1
-const maxSingleLooks = 4;
+const maxSingleLooks = 4; // for each round, and each reason to look
 const liveMillis = 3_000;
 const idleMillis = 10_000;
 const tickMillis = 1_000;
@@ -137,9 +137,11 @@ async function look() {
   const oldest = found.has_more ? found.data.at(-1)?.created_at : 0;
   const missing = unlisted.filter((card) => card.video.created_at >= oldest); // probably deleted, which only a 404 confirms
   const older = unlisted.filter((card) => !missing.includes(card));
-  const olderLive = older.filter((card) => due.includes(card)).slice(0, maxSingleLooks);
-  const olderEnded = older.filter((card) => card.ended && isInView(card)).slice(0, pageSize);
-  await Promise.all([...missing.slice(0, pageSize), ...olderLive, ...olderEnded].map((card) => card.refresh()));
+  const olderLive = older.filter((card) => due.includes(card));
+  const olderEnded = older.filter((card) => card.ended && isInView(card));
+  for (const card of [missing, olderLive, olderEnded].flatMap((kind) => kind.slice(0, maxSingleLooks))) {
+    await card.refresh(); // one at a time, which leaves a connection free for the heartbeat
+  }
   openStreams();
 }
 
