@@ -40,8 +40,9 @@ type Estimate struct {
 
 // Usage is a tenant's video usage. It has the totals for today (UTC), and for each day, newest first.
 type Usage struct {
-	Object string `json:"object" jsonschema:"Always usage"`
-	Tenant string `json:"tenant" jsonschema:"Tenant name"`
+	Object  string `json:"object" jsonschema:"Always usage"`
+	Tenant  string `json:"tenant" jsonschema:"Tenant name"`
+	Account string `json:"account,omitempty" jsonschema:"Opaque ID that differs between tenants and between clusters, but not between a cluster's agents"`
 	UsageDay
 	// Budget is the daily limit.
 	Budget UsageBudget `json:"budget" jsonschema:"Daily limit"`

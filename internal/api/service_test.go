@@ -212,8 +212,9 @@ func (s *fakeVideos) configure(serving video.Serving) {
 
 func (s *fakeVideos) Usage(_ context.Context, tenant string) (video.UsageReport, error) {
 	return video.UsageReport{
-		Days:   []video.Usage{{Tenant: tenant, Day: video.DayOf(time.Now()), Videos: 3, Unsuccessful: 1, GPUMillis: 1500, Cost: 120_000}},
-		Limits: video.Limits{Spend: 5_000_000},
+		Account: video.AccountID(sealKey, tenant),
+		Days:    []video.Usage{{Tenant: tenant, Day: video.DayOf(time.Now()), Videos: 3, Unsuccessful: 1, GPUMillis: 1500, Cost: 120_000}},
+		Limits:  video.Limits{Spend: 5_000_000},
 	}, nil
 }
 

@@ -359,6 +359,9 @@ func TestVideoRoutes_ReportEstimateModelsAndUsage(t *testing.T) {
 	if u.Tenant != "acme" || u.Videos != 3 || u.GPUSeconds != 1.5 || u.Cost.Amount != "0.12" || u.Budget.Cost.Amount != "5.00" || len(u.Days) != 1 {
 		t.Errorf("usage = %+v, want the fake's usage and budget", u)
 	}
+	if u.Account == "" || u.Account == video.AccountID(sealKey, "other") || u.Account == video.AccountID("another cluster", "acme") {
+		t.Errorf("the account is %q, want one that no other tenant or cluster has", u.Account)
+	}
 }
 
 func TestContent_ServesVariantsAndRanges(t *testing.T) {

@@ -58,8 +58,10 @@ type Receipt struct {
 
 // UsageReport holds a tenant's daily usage, newest first, and its limits.
 type UsageReport struct {
-	Days   []Usage
-	Limits Limits
+	// Account is the result of AccountID.
+	Account string
+	Days    []Usage
+	Limits  Limits
 }
 
 // WebhookList holds a tenant's webhook endpoints, and its pending and finished deliveries.

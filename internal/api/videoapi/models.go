@@ -77,7 +77,7 @@ func (s *API) getUsage(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	out := client.Usage{Object: "usage", Tenant: tenant, Budget: client.UsageBudget{GPUSeconds: found.Limits.GPUSeconds}, Days: []client.UsageDay{}}
+	out := client.Usage{Object: "usage", Tenant: tenant, Account: found.Account, Budget: client.UsageBudget{GPUSeconds: found.Limits.GPUSeconds}, Days: []client.UsageDay{}}
 	if spend := found.Limits.Spend; spend > 0 {
 		amount := s.amount(spend)
 		out.Budget.Cost = &amount

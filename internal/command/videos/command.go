@@ -98,7 +98,7 @@ func (cmd *Command) Run(ctx context.Context, t *terminal.Terminal, c *client.Cli
 	if err != nil {
 		return cmdline.FailInput(t, err)
 	}
-	return cmd.render(ctx, t, &batch{client: c, output: out, request: request, jobs: newJobs(prompts, request, out)})
+	return cmd.render(ctx, t, &batch{client: c, output: out, request: request}, prompts)
 }
 
 func (cmd *Command) readPrompts(ctx context.Context, t *terminal.Terminal, args []string) ([]prompt, error) {
@@ -109,7 +109,7 @@ func (cmd *Command) readPrompts(ctx context.Context, t *terminal.Terminal, args 
 }
 
 // render runs a batch, prints its outcome, and returns the exit code.
-func (cmd *Command) render(ctx context.Context, t *terminal.Terminal, b *batch) int {
+func (cmd *Command) render(ctx context.Context, t *terminal.Terminal, b *batch, prompts []prompt) int {
 	// Videos of an earlier run are paid for, so they are collected even if the options are no longer valid.
 	b.checkOptions(ctx)
 	if b.optionsErr != nil && !b.output.hasJournal() {
@@ -122,6 +122,13 @@ func (cmd *Command) render(ctx context.Context, t *terminal.Terminal, b *batch) 
 	}
 	defer b.journal.close()
 
+	// The files and videos of another cluster or tenant do not count, so the account is a part of each job's digest.
+	usage, err := b.client.Usage(ctx, "")
+	if err != nil {
+		return cmdline.Fail(ctx, t, err)
+	}
+	b.jobs = newJobs(prompts, usage.Account, b.request, b.output)
+
 	progress := t
 	if cmd.asJSON {
 		progress = t.OnStderr()
@@ -133,6 +140,9 @@ func (cmd *Command) render(ctx context.Context, t *terminal.Terminal, b *batch) 
 		return exit.Refused
 	}
 	if counts.saved == len(b.jobs) {
+		if counts.kept > 0 {
+			fmt.Fprintf(progress.Out, "Kept %s of an earlier run. To render anew, use another -o, or delete %s\n", display.Count(counts.kept, "video"), b.output.journalPath())
+		}
 		return exit.OK
 	}
 	code := exit.Refused

@@ -37,6 +37,7 @@ type fakeAPI struct {
 	t *testing.T
 	// The fields up to mu may be changed between commands.
 	version     string
+	account     string
 	perMinute   *rate.Limiter
 	sendsLimits bool
 	live        int
@@ -144,6 +145,8 @@ func (api *fakeAPI) respond(r *http.Request) (*http.Response, error) {
 	id, action, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/v1/videos/"), "/")
 	i := slices.IndexFunc(api.videos, func(v *fakeVideo) bool { return v.ID == id && !v.deleted })
 	switch {
+	case r.URL.Path == "/v1/usage":
+		fmt.Fprintf(w, `{"account": %q}`, api.account)
 	case r.URL.Path == "/v1/videos" || id == "estimate":
 		api.create(w, r, id == "estimate")
 	case i < 0:

@@ -26,7 +26,7 @@ type job struct {
 	prompt
 	// name is the name of the job's file. In a directory, it lacks the extension, which depends on the content.
 	name string
-	// digest identifies the name and the whole request.
+	// digest identifies the account, the name and the whole request.
 	digest string
 
 	state jobState
@@ -41,8 +41,8 @@ type job struct {
 
 // newJobs returns a job for each prompt. A job's name and digest do not depend on the prompt's position, so they stay
 // the same when other lines are added, edited or moved. Repeated prompts are numbered.
-func newJobs(prompts []prompt, request client.VideoRequest, out output) []*job {
-	options, _ := json.Marshal([]any{request, request.Inputs}) // strings and images always encode
+func newJobs(prompts []prompt, account string, request client.VideoRequest, out output) []*job {
+	options, _ := json.Marshal([]any{account, request, request.Inputs}) // strings and images always encode
 	optionsSum := sha256.Sum256(options)
 	uses := make(map[string]int)
 	var jobs []*job

@@ -29,8 +29,8 @@ func TestBatch_KeepsAllLanesBusyWithoutPolling(t *testing.T) {
 		t.Run(fmt.Sprint(lanes), func(t *testing.T) {
 			withAPI(t, lanes, func(t *testing.T, api *fakeAPI) {
 				renderWithin(t, api, n, renderTime*time.Duration(n/lanes))
-				if api.requests > 1+3*n {
-					t.Errorf("%d requests, want at most one estimate, and a creation, a stream and a download for each video", api.requests)
+				if api.requests > 2+3*n {
+					t.Errorf("%d requests, want at most one estimate, one for the account, and a creation, a stream and a download for each video", api.requests)
 				}
 			})
 		})

@@ -149,6 +149,29 @@ func TestResume_OtherOptionsOrOutputGiveNewVideos(t *testing.T) {
 	})
 }
 
+func TestResume_KeepsNoFileOfAnotherClusterOrTenant(t *testing.T) {
+	withAPI(t, 1, func(t *testing.T, api *fakeAPI) {
+		other := &fakeAPI{t: t, version: "clip@v2", account: "other", freeAt: make([]time.Time, 1)}
+		api.expect(exit.OK, "-o", "a.mp4", "a")
+		requireText(t, other.expect(exit.OK, "-o", "a.mp4", "a").out, "saved     a.mp4 (clip@v2")
+		api.expect(exit.OK, "-o", "a.mp4", "a")
+		if len(api.charged()) != 1 || len(other.charged()) != 1 {
+			t.Errorf("the accounts were charged for %q and %q, want one video each", api.charged(), other.charged())
+		}
+	})
+}
+
+func TestResume_SaysHowToRenderKeptVideosAgain(t *testing.T) {
+	withAPI(t, 1, func(t *testing.T, api *fakeAPI) {
+		args := writePrompts(t, "a")
+		api.expect(exit.OK, args...)
+		api.version = "clip@v2"
+		requireText(t, api.expect(exit.OK, args...).out, "kept      out/a-ca978112.mp4 (clip@v1", "delete out/.gangd-videos")
+		must(t, os.Remove("out/.gangd-videos"))
+		requireText(t, api.expect(exit.OK, args...).out, "saved     out/a-ca978112.mp4 (clip@v2")
+	})
+}
+
 func TestResume_TwoCommandsAtOncePayOnce(t *testing.T) {
 	withAPI(t, 2, func(t *testing.T, api *fakeAPI) {
 		args := writePrompts(t, "a", "b", "c")

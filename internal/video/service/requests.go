@@ -179,9 +179,14 @@ func (s *Service) Video(ctx context.Context, id video.ID) (video.View, error) {
 
 // Usage returns a tenant's daily usage and limits.
 func (s *Service) Usage(ctx context.Context, tenant string) (video.UsageReport, error) {
+	run, err := s.currentRun()
+	if err != nil {
+		return video.UsageReport{}, err
+	}
+	account := video.AccountID(run.leadership.SealKey(), tenant)
 	return read(ctx, s, func(m *video.StateMachine) (video.UsageReport, error) {
 		days, limits := m.UsageOf(tenant)
-		return video.UsageReport{Days: days, Limits: limits}, nil
+		return video.UsageReport{Account: account, Days: days, Limits: limits}, nil
 	})
 }
 
