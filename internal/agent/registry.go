@@ -110,11 +110,13 @@ func (p registryPort) TypicalGang(name string) gang.Spec {
 			if cmp.Or(m.Weights, m.Template) != name {
 				continue
 			}
-			if plan, err := videos.SamplePlan(context.Background(), &m); err == nil {
-				template, _ := p.agent.loop.CheckTemplate(context.Background(), m.Template) // if this fails, the warm-up gangs report the error
-				plan.Gang.LoadTogether = template.LoadTogether
-				return plan.Gang
+			plan, err := videos.SamplePlan(context.Background(), &m)
+			if err != nil { // no size fits the cluster, so the warm-up gangs will be refused with the reason
+				return m.GangsByCount(gang.WarmupTenant, m.Tiers[0].Name)[0]
 			}
+			template, _ := p.agent.loop.CheckTemplate(context.Background(), m.Template) // if this fails, the warm-up gangs report the error
+			plan.Gang.LoadTogether = template.LoadTogether
+			return plan.Gang
 		}
 	}
 	return gang.Spec{Reuse: gang.ReuseAny, Tier: warmupTier(p.agent.reloader.config().Rules.Tiers)}

@@ -242,7 +242,7 @@ func (w *world) work(k *simKeeper) {
 	switch k.state {
 	case msg.KeeperLoading:
 		if w.failsToLoad != nil && w.failsToLoad(k) {
-			w.post(string(k.lane), msg.KeeperClosed{Keeper: k.id(), Reason: loadCrash})
+			w.post(string(k.lane), msg.KeeperClosed{Keeper: k.id(), Reason: loadCrash, NoProgram: w.reportsBadModel})
 			return
 		}
 		k.state = msg.KeeperIdle

@@ -57,11 +57,25 @@ func TestLoadCheck_BlamesTheModelOnlyForThisRollout(t *testing.T) {
 	}
 }
 
+func TestLoadCheck_BlamesAnInvalidModel(t *testing.T) {
+	for _, nodes := range []int{1, 2} {
+		w := minWarmWorld(t, nodes, 0)
+		w.failsToLoad = func(*simKeeper) bool { return true }
+		w.reportsBadModel = true
+		w.startLoadCheck(simTemplate)
+		if got := w.awaitLoadCheck(); !strings.Contains(got.Broken, loadCrash) {
+			t.Errorf("with %d nodes, got %+v, want the runner's reason", nodes, got)
+		}
+	}
+}
+
 func TestLoadCheck_FaultyNodeDoesNotCount(t *testing.T) {
 	w := minWarmWorld(t, 2, 0)
+	busy, _ := w.startGang(2, simSpec(8, 8))
+	healthy := w.core.gangs.Get(busy).Lanes()[0].Node()
 	var faulty *simNode
 	w.failsToLoad = func(k *simKeeper) bool {
-		if faulty == nil {
+		if k.node.id != healthy {
 			faulty = k.node
 		}
 		return k.node == faulty

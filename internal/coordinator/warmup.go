@@ -59,7 +59,7 @@ func (w *warmupAdapter) recordSubmission(in msg.WarmupsSubmitted) {
 
 func warmupGang(g *gangs.Gang) warmups.Gang {
 	return warmups.Gang{
-		ID: g.ID(), Spec: g.Spec(), State: g.State(), Why: g.Why(), Attempts: g.Attempts(), Failures: g.Failures(),
+		ID: g.ID(), Spec: g.Spec(), State: g.State(), Why: g.Why(), Attempts: g.Attempts(),
 		Accepted: time.UnixMilli(g.Accepted()), Ended: time.UnixMilli(g.Times().Ended),
 	}
 }

@@ -33,6 +33,8 @@ type world struct {
 
 	// failsToLoad, if set, reports whether a keeper's runner crashes while it loads its model.
 	failsToLoad func(*simKeeper) bool
+	// reportsBadModel makes such a runner say that the model is invalid.
+	reportsBadModel bool
 
 	slowPrefetch bool // the test answers prefetch orders itself
 

@@ -15,6 +15,19 @@ type HangTimeouts struct {
 	Finish time.Duration `json:"finish_ns,omitempty"`
 }
 
+// ShortestDefaultTimeout is the lowest value that a default hang timeout can have.
+const ShortestDefaultTimeout = 10 * time.Minute
+
+// AtMost returns the timeouts, shortened to a limit. A default stays if it may already be shorter.
+func (t HangTimeouts) AtMost(limit time.Duration) HangTimeouts {
+	for _, timeout := range []*time.Duration{&t.Start, &t.Step, &t.Finish} {
+		if limit < cmp.Or(*timeout, ShortestDefaultTimeout) {
+			*timeout = limit
+		}
+	}
+	return t
+}
+
 // ActivityInterval is how often a keeper reports the progress of transfers, and the activity
 // of a program with protocol "none".
 const ActivityInterval = 2 * time.Second

@@ -89,6 +89,8 @@ func (m *StateMachine) checkLimits(in *Create) error {
 		return fmt.Errorf("create video: %d videos are waiting for the archive, which is unavailable: %w", m.ended.size()-m.cfg.MaxEnded, gang.ErrOverloaded)
 	case m.deleted.size() > maxDeleted+maxArchiveBacklog:
 		return fmt.Errorf("create video: %d deleted videos are waiting for the archive: %w", m.deleted.size()-maxDeleted, gang.ErrOverloaded)
+	case in.Record.Rollout != nil && in.Record.Rollout.Test:
+		return nil // tenant limits are meant for customers
 	}
 	return m.tenant(in.Record.Tenant).admit(&in.Record.Plan, m.now)
 }
@@ -456,7 +458,7 @@ func (m *StateMachine) finish(v *entry, to State, why *Failure) {
 	} else {
 		today.Unsuccessful++
 	}
-	if to == Expired && r.Submitted {
+	if to == Expired && r.Submitted && !r.renderedAgain() { // otherwise the candidate has used up part of the time
 		m.countRender(r, failedResult(CodeExpired, false))
 	}
 	r.Cost = m.charge(r)

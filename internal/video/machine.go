@@ -410,10 +410,10 @@ func (m *StateMachine) admitFirst(t *tenant) bool {
 // startNextTask starts the video's next action, unless one is pending or backing off. The action follows from the
 // record alone, so a new leader continues where the previous one stopped.
 func (m *StateMachine) startNextTask(v *entry) {
+	m.withdrawIfBroken(v)
 	if v.taskPending || m.millis() < v.retryAt {
 		return
 	}
-	m.withdrawIfBroken(v)
 	r := &v.rec
 	switch {
 	case r.State.Terminal():

@@ -183,6 +183,7 @@ func (r *Record) Spec() (gang.Spec, error) {
 	spec.Video = string(r.ID)
 	spec.DeadlineMillis = r.Expiry()
 	spec.InfraRetries = r.infraRetries()
+	spec.Timeouts = r.hangTimeouts()
 	params := make(map[string]json.RawMessage)
 	if err := json.Unmarshal(spec.Params, &params); err != nil {
 		return spec, fmt.Errorf("read the params of %s: %w", r.ID, err)

@@ -2,6 +2,7 @@ package video
 
 import (
 	"slices"
+	"time"
 
 	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/gang"
@@ -17,7 +18,7 @@ type Rollout struct {
 	catalog.Assignment
 	// Test is set for a video that gangd requested itself, to examine the candidate.
 	Test bool `json:"test,omitempty"`
-	// Withdrawn is set while the video's gang is being stopped, because the candidate has proved to be broken.
+	// Withdrawn is set if the video must leave the candidate, which has proved to be broken. Its gang is then stopped.
 	Withdrawn bool `json:"withdrawn,omitempty"`
 	// Render describes the current render, once its gang has ended.
 	Render Render `json:"render,omitzero"`
@@ -30,7 +31,7 @@ type Render struct {
 	// Nodes are the IDs of the nodes of the last attempt.
 	Nodes []string `json:"nodes,omitempty"`
 	// Crashed is set if the model's runner made an attempt fail, even if a later attempt succeeded. A gang on the
-	// candidate is not retried, so this is what makes the two versions comparable.
+	// candidate has no retries, so this is what makes the two versions comparable.
 	Crashed bool `json:"crashed,omitempty"`
 	// GPUMillis is the GPU time of the run, without loading. It is 0 unless the gang succeeded in one attempt.
 	GPUMillis int64 `json:"gpu_ms,omitempty"`
@@ -48,8 +49,9 @@ type FirstRender struct {
 	GPUMillis int64 `json:"gpu_ms,omitempty"`
 }
 
-// doubtfulWarnings are the codes of the warnings that suggest a broken model, as opposed to an unusual request.
-var doubtfulWarnings = []string{"mostly_black", "mostly_still", "unplayable", generationWarning.Code}
+// doubtfulWarnings are the codes of the warnings that suggest broken weights. The others depend on the request or on
+// the template, which both versions share.
+var doubtfulWarnings = []string{"mostly_black", "mostly_still"}
 
 // doubtOf returns the code of the first doubtful warning, or "".
 func doubtOf(warnings []Warning) string {
@@ -77,6 +79,18 @@ func (r *Record) infraRetries() int {
 	return r.Plan.Gang.InfraRetries
 }
 
+// hangTimeouts returns the hang timeouts of the video's current gang. On the candidate, they are short enough to
+// leave the fallback time before the deadline.
+func (r *Record) hangTimeouts() gang.HangTimeouts {
+	timeouts := r.Plan.Gang.Timeouts
+	if !r.hasFallback() || r.Plan.DeadlineSeconds == 0 {
+		return timeouts
+	}
+	deadline := time.Duration(r.Plan.DeadlineSeconds) * time.Second
+	run := time.Duration(r.Plan.RunMillis) * time.Millisecond
+	return timeouts.AtMost(max(deadline/3, 2*run))
+}
+
 // GangID returns the ID of the gang that renders the video now.
 func (r *Record) GangID() gang.ID {
 	if r.renderedAgain() {
@@ -96,7 +110,7 @@ func (m *StateMachine) editRollout(v *entry) *Rollout {
 // the candidate's faults. Only a test video waits for another node.
 func (m *StateMachine) avoidSuspectNode(r *Record) {
 	t := m.trialOf(r)
-	if t == nil || !r.hasFallback() || t.Evidence.OnlyNode {
+	if t == nil || !r.hasFallback() || t.Evidence.OnlyNode != "" {
 		return
 	}
 	if node := t.Evidence.SuspectNode(); node != "" {
@@ -124,8 +138,13 @@ func (m *StateMachine) recordRender(v *entry, g *ganginfo.Status) {
 		render.GPUMillis = g.RunMillis * int64(g.Members.GPUs())
 	}
 	m.editRollout(v).Render = render
-	if v.rec.Plan.Gang.Suspect.WasOnlyChoice(&g.Record) {
-		t.Evidence.OnlyNode = true
+	only := &t.Evidence.OnlyNode
+	switch suspect := v.rec.Plan.Gang.Suspect; {
+	case suspect.WasOnlyChoice(&g.Record):
+		*only = suspect.Node
+		m.touchTrial(t)
+	case *only != "" && len(render.Nodes) > 0 && !slices.Contains(render.Nodes, *only): // another node has joined or returned
+		*only = ""
 		m.touchTrial(t)
 	}
 }
@@ -203,10 +222,10 @@ func (p *Plan) work() float64 {
 	return float64(size.Width*size.Height) / 1e6 * float64(p.Frames) * float64(max(1, p.Steps))
 }
 
-// withdrawIfBroken marks a video whose gang should stop, because the candidate has proved to be broken.
+// withdrawIfBroken marks an unfinished video on a candidate that has proved to be broken.
 func (m *StateMachine) withdrawIfBroken(v *entry) {
 	r := &v.rec
-	if !r.hasFallback() || r.Rollout.Withdrawn || r.State != Scheduled && r.State != Running {
+	if !r.hasFallback() || r.Rollout.Withdrawn || r.State.Terminal() {
 		return
 	}
 	if t := m.trialOf(r); t != nil && t.Broken != "" {

@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/gang"
@@ -207,5 +208,60 @@ func TestRollout_CancelledSecondRenderIsNotChargedForTheFirst(t *testing.T) {
 	w.finish()
 	if got := w.lastWritten[r.ID]; got.State != Cancelled || got.Cost != 0 {
 		t.Errorf("the video is %s and costs %s, want it cancelled and free", got.State, got.Cost)
+	}
+}
+
+func TestRollout_HungCandidateLeavesTimeForTheFallback(t *testing.T) {
+	r := request("a tenant", "1", func(r *Request) { r.DeadlineSeconds = 600 })
+	for toCandidate, want := range map[bool]time.Duration{true: 200 * time.Second, false: 0} {
+		route(&r, toCandidate)
+		spec, err := r.Spec()
+		if err != nil || spec.Timeouts != (gang.HangTimeouts{Start: want, Step: want, Finish: want}) {
+			t.Errorf("on the candidate = %t: the timeouts are %+v, %v; want %s", toCandidate, spec.Timeouts, err, want)
+		}
+	}
+}
+
+func TestRollout_BadRequestsAtFullTrafficNeitherCauseNorPreventAHalt(t *testing.T) {
+	for end, wantHalt := range map[ending]bool{good: false, crashes: true} {
+		w := newRolloutWorld(t, 1, 4, func(a attempt) ending {
+			if strings.Contains(a.params, "invalid") {
+				return refuses
+			}
+			return onCandidate(end)(a)
+		})
+		for i := range 50 {
+			prompt := map[bool]string{true: "invalid", false: "a sea"}[i < 40]
+			r := request("a tenant", fmt.Sprint(i), func(r *Request) { r.Prompt = prompt })
+			route(&r, true)
+			w.mustCreate(r)
+			w.settle()
+		}
+		if halted := w.whyBroken() != ""; halted != wantHalt {
+			t.Errorf("a candidate that %q: halted = %t, want %t", end, halted, wantHalt)
+		}
+	}
+}
+
+func TestRollout_BacklogLeavesABrokenCandidateDuringTheNextRollout(t *testing.T) {
+	w := newRolloutWorld(t, 1, 4, onCandidate(black))
+	w.cfg.Limits = map[string]Limits{"a tenant": {Active: 1}}
+	w.restart()
+	for i := range 20 {
+		r := request("a tenant", fmt.Sprint(i), nil)
+		route(&r, true)
+		w.videos = append(w.videos, w.mustCreate(r))
+	}
+	for w.whyBroken() == "" && w.advance() {
+	}
+	w.tick(0)
+	next := request("other", "1", nil)
+	route(&next, false)
+	next.Rollout.Started++
+	w.mustCreate(next)
+	w.finish()
+	w.requireGoodVideos(currentPin)
+	if g := w.gangs[w.videos[19].GangID()]; g != nil {
+		t.Errorf("the last video had a gang on the candidate: %+v", g.Record)
 	}
 }

@@ -41,7 +41,7 @@ func DecodeTrial(key string, value []byte) (*Trial, error) {
 		switch {
 		case trialKey(t.Model) != key:
 			return fmt.Errorf("record belongs to model %q", t.Model)
-		case t.Evidence.Regressions < 0:
+		case t.Evidence.Regressions() < 0:
 			return errors.New("counts must not be negative")
 		}
 		return nil
@@ -98,7 +98,10 @@ func (m *StateMachine) trialOf(r *Record) *trial {
 
 // beginTrial begins a trial for the first video of a rollout. That trial replaces the one of the model's previous rollout.
 func (m *StateMachine) beginTrial(r *Record) {
-	if r.Rollout == nil || r.Rollout.Test || m.trialOf(r) != nil {
+	if r.Rollout == nil {
+		return
+	}
+	if latest := m.trials[r.weights().Name]; latest != nil && latest.Started >= r.Rollout.Started {
 		return
 	}
 	t := &trial{Trial: Trial{Version: gang.SchemaVersion, Model: r.weights().Name, Started: r.Rollout.Started}}
@@ -137,9 +140,7 @@ func (m *StateMachine) weighEvidence(r *Record, faulty bool) {
 		t.Evidence.AddSuccess()
 	case !r.renderedAgain() || r.Rollout.First.Fault == "":
 		t.Evidence.AddCurrent(faulty)
-	case faulty:
-		t.Evidence.AddBadRequest()
-	default:
+	case !faulty:
 		m.addRegression(t, r)
 	}
 }
@@ -156,7 +157,7 @@ func (m *StateMachine) addRegression(t *trial, r *Record) {
 	switch {
 	case t.Evidence.Broken():
 		t.Broken = fmt.Sprintf("%d videos failed on it, and then succeeded on the current version; gang %s: %s",
-			t.Evidence.Regressions, r.ID.GangID(), cmp.Or(first.Why, first.Fault))
+			t.Evidence.Regressions(), r.ID.GangID(), cmp.Or(first.Why, first.Fault))
 		m.wakeCandidateVideos(t)
 	case t.Evidence.StartTests():
 		m.emit(RenderTests{

@@ -32,6 +32,8 @@ func (q *Queue) updateNodePreferences(g *Gang) {
 		suspicion = gang.Unfit
 	case g.failure == failure.RanksStalled && len(nodes) == 0:
 		nodes = nodesToAvoid(g.rec.Members, g.rec.Attempt)
+	case g.spec.LoadCheck && suspicion == gang.Blamed: // a second failure halts a rollout, so it must come from another node
+		suspicion = gang.Disputed
 	}
 	for _, node := range nodes {
 		q.gangs.edit(g).AddNodeFailure(node, suspicion, q.step.Now())

@@ -3,6 +3,8 @@ package rankhealth
 import (
 	"slices"
 	"time"
+
+	"github.com/gangd/gangd/internal/gang"
 )
 
 const (
@@ -15,7 +17,7 @@ const (
 	saveAllowance = 30 * time.Second
 	// minDefaultStepTimeout is the shortest default step_timeout. It covers a recompile or an evaluation
 	// pass, and equals the default timeout of PyTorch's NCCL process group.
-	minDefaultStepTimeout = 10 * time.Minute
+	minDefaultStepTimeout = gang.ShortestDefaultTimeout
 	// The default step_timeout is at least hangMedianFactor times the median step time. It is also at least
 	// hangLongestFactor times the second-longest step time, because some runs switch to a slower model partway
 	// through.

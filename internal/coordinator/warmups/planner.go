@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
@@ -158,9 +159,7 @@ type Gang struct {
 	State gang.State
 	Why   string
 	// Attempts are the attempts that have ended, oldest first.
-	Attempts []gang.Attempt
-	// Failures counts the attempts that have spent a retry.
-	Failures        int
+	Attempts        []gang.Attempt
 	Accepted, Ended time.Time
 }
 
@@ -174,12 +173,20 @@ func (g Gang) passedCheck(now time.Time) bool {
 	return g.Spec.LoadCheck && g.State == gang.Succeeded && now.Sub(g.Ended) < Backoff
 }
 
-// blamesModel reports whether the gang has failed, and the model was the cause each time. A runner that crashes is
-// retried on another node if one is free, so one faulty node does not make this true.
-func (g Gang) blamesModel() bool {
-	hasOtherCause := func(a gang.Attempt) bool { return a.Party != gang.PartyGang }
-	last := g.Attempts[max(0, len(g.Attempts)-max(1, g.Failures)):]
-	return g.State == gang.Failed && len(last) > 0 && !slices.ContainsFunc(last, hasOtherCause)
+// loadFailure returns why the runner could not load the model, or "" if the gang has not failed for that reason. It
+// takes two attempts to show that. A load check waits for another node after the first, so one faulty node is not enough.
+func (g Gang) loadFailure() string {
+	var failures []string
+	for _, a := range g.Attempts {
+		// A runner that twice finds its model invalid fails as a template that cannot start.
+		if a.Party == gang.PartyGang || a.Failure == string(failure.TemplateBroken) {
+			failures = append(failures, a.Why)
+		}
+	}
+	if g.State != gang.Failed || len(failures) < 2 {
+		return ""
+	}
+	return "gang " + string(g.ID) + ": " + failures[0]
 }
 
 func (g Gang) backsOff(now time.Time) bool {
@@ -227,9 +234,7 @@ func (s State) supplyOf(t target) (existing supply) {
 			existing.queued = append(existing.queued, g.ID)
 		case g.backsOff(s.Now):
 			existing.failure = "gang " + string(g.ID) + ": " + g.Why
-			if g.blamesModel() {
-				existing.broken = existing.failure
-			}
+			existing.broken = cmp.Or(existing.broken, g.loadFailure())
 		case t.spec.LoadCheck && !g.State.Terminal(): // its lanes may be private, and so not count
 			existing.opening = t.lanes
 		case g.State == gang.Recovering || g.State == gang.Preempting || g.State == gang.Stopping:

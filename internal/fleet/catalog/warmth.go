@@ -31,7 +31,7 @@ type Warmth struct {
 	Ready, Pending int
 	// Failure is the reason why no more lanes are being opened.
 	Failure string
-	// Broken is the reason why the model failed to load, if neither a node nor the template was the cause.
+	// Broken is the reason why the model failed to load, if no node or shared service was the cause.
 	Broken string
 	// NoRunner is set if no runner is known to load the model. Ordinary programs just read its files.
 	NoRunner bool

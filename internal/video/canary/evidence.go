@@ -8,8 +8,9 @@
 // The candidate is broken if both of these hold:
 //
 //   - It has at least minRegressions regressions.
-//   - Its share of faulty renders is significantly higher than the current version's. A model that fails now and
-//     then has regressions by chance, even against itself.
+//   - Their share of its renders is significantly higher than the current version's share of faulty renders. A model
+//     that fails now and then has regressions by chance, even against itself. Bad requests count only for the current
+//     version, where nothing tells them from other faults, so no number of them can cause a halt.
 //
 // Both must still hold without the regressions of any one tenant, and without those of any one node. On a cluster with
 // one tenant, or with one lane for the candidate, customers' videos alone can never show that. gangd therefore adds
@@ -50,20 +51,22 @@ func (t *Tally) add(faulty bool) {
 }
 
 // Evidence is what the videos of one rollout have shown. The zero value is no evidence.
-//
-// Invariant: each regression is also counted as a fault in Candidate.
 type Evidence struct {
-	Current     Tally `json:"current,omitzero"`
-	Candidate   Tally `json:"candidate,omitzero"`
-	Regressions int   `json:"regressions,omitempty"`
+	Current Tally `json:"current,omitzero"`
+	// Candidate omits bad requests, so its faults are the regressions.
+	Candidate Tally `json:"candidate,omitzero"`
 	// ByTenant counts the regressions of each tenant, and ByNode those whose faulty render used each node.
 	ByTenant sources `json:"by_tenant,omitempty"`
 	ByNode   sources `json:"by_node,omitempty"`
-	// OnlyNode is set if no second node can render the model, so that nodes cannot be compared.
-	OnlyNode bool `json:"only_node,omitempty"`
+	// OnlyNode names a node without which the cluster cannot render the model, so that nodes cannot be compared. It
+	// is empty if there is no such node, or none is known.
+	OnlyNode string `json:"only_node,omitempty"`
 	// TestedAt is the number of regressions at which the last round of test videos began.
 	TestedAt int `json:"tested_at,omitempty"`
 }
+
+// Regressions returns the number of regressions.
+func (e *Evidence) Regressions() int { return e.Candidate.Faults }
 
 // AddCurrent counts a video that only the current version has rendered.
 func (e *Evidence) AddCurrent(faulty bool) { e.Current.add(faulty) }
@@ -71,24 +74,15 @@ func (e *Evidence) AddCurrent(faulty bool) { e.Current.add(faulty) }
 // AddSuccess counts a video that the candidate has rendered well.
 func (e *Evidence) AddSuccess() { e.Candidate.add(false) }
 
-// AddBadRequest counts a video whose render was faulty on both versions.
-func (e *Evidence) AddBadRequest() { e.addBothRenders(true) }
-
-// addBothRenders counts a faulty render on the candidate, and the second render of that video. Second renders include
-// all of the candidate's bad requests, so they are no fair sample of the current version. They count only while there
-// is little else, as in a rollout at 100%.
-func (e *Evidence) addBothRenders(faultyAgain bool) {
-	e.Candidate.add(true)
-	if e.Current.Renders < minSample {
-		e.Current.add(faultyAgain)
-	}
-}
-
 // AddRegression counts a video that only the current version rendered well. tenant is empty for a test video. nodes are
 // those of the faulty render.
 func (e *Evidence) AddRegression(tenant string, nodes []string) {
-	e.addBothRenders(false)
-	e.Regressions++
+	e.Candidate.add(true)
+	// Good second renders are no fair sample of the current version. They count only while there is little else, as
+	// in a rollout at 100%.
+	if e.Current.Renders < minSample {
+		e.Current.add(false)
+	}
 	if tenant != "" {
 		e.ByTenant = e.ByTenant.add(tenant)
 	}
@@ -101,12 +95,12 @@ func (e *Evidence) AddRegression(tenant string, nodes []string) {
 func (e *Evidence) Broken() bool {
 	_, ofOneTenant := e.ByTenant.largest()
 	_, ofOneNode := e.ByNode.largest()
-	return e.brokenWithout(ofOneTenant) && (e.OnlyNode || e.brokenWithout(ofOneNode))
+	return e.brokenWithout(ofOneTenant) && (e.OnlyNode != "" || e.brokenWithout(ofOneNode))
 }
 
 // brokenWithout examines the evidence that remains after some of the regressions are set aside.
 func (e *Evidence) brokenWithout(regressions int) bool {
-	if e.Regressions-regressions < minRegressions {
+	if e.Regressions()-regressions < minRegressions {
 		return false
 	}
 	candidate := Tally{Renders: e.Candidate.Renders - regressions, Faults: e.Candidate.Faults - regressions}
@@ -117,7 +111,7 @@ func (e *Evidence) brokenWithout(regressions int) bool {
 // then either succeed, or show that the node is not the cause.
 func (e *Evidence) SuspectNode() string {
 	node, regressions := e.ByNode.largest()
-	if regressions < suspicious || 2*regressions <= e.Regressions {
+	if regressions < suspicious || 2*regressions <= e.Regressions() {
 		return ""
 	}
 	return node
@@ -126,10 +120,10 @@ func (e *Evidence) SuspectNode() string {
 // StartTests reports whether a round of test videos is due, and records that it has begun. A round is due each time
 // that the regressions have doubled, so a tenant cannot make gangd render many.
 func (e *Evidence) StartTests() bool {
-	if e.Regressions < max(suspicious, 2*e.TestedAt) {
+	if e.Regressions() < max(suspicious, 2*e.TestedAt) {
 		return false
 	}
-	e.TestedAt = e.Regressions
+	e.TestedAt = e.Regressions()
 	return true
 }
 

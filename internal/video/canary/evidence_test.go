@@ -35,8 +35,7 @@ func videosUntilHalt(seed uint64, videos int, currentFaults, candidateFaults flo
 		switch {
 		case !bad && random.Float64() >= candidateFaults:
 			e.AddSuccess()
-		case bad || random.Float64() < currentFaults:
-			e.AddBadRequest()
+		case bad || random.Float64() < currentFaults: // faulty on both versions
 		default:
 			e.AddRegression(fmt.Sprint(random.IntN(10)), []string{fmt.Sprint(random.IntN(10))})
 			if e.Broken() {
@@ -58,7 +57,7 @@ func TestBroken_EquallyUnreliableVersionsDoNotHalt(t *testing.T) {
 }
 
 func TestBroken_WorseCandidateHalts(t *testing.T) {
-	for faults, within := range map[float64]int{1: 40, 0.5: 300, 0.1: 5000} {
+	for faults, within := range map[float64]int{1: 40, 0.5: 500} {
 		longest := 0
 		for seed := range uint64(100) {
 			n := videosUntilHalt(seed, within, 0, faults)

@@ -152,7 +152,7 @@ func (s *Service) collectWarnings(a video.Inspect, report *media.Report) []video
 		if gang.NoticeCode(w.Code).IsValid() {
 			continue // not logged, because only the client can act on a notice
 		}
-		s.cfg.Log.Warn("publishing a video with a warning", "video", a.ID, "model", a.Plan.Model, "codec", report.Codec, "warning", w.Message)
+		s.cfg.Log.Warn("a video passed validation with a warning", "video", a.ID, "model", a.Plan.Model, "codec", report.Codec, "warning", w.Message)
 	}
 	s.validations.setUnplayable(a.Plan.Model, codec)
 	return warnings
