@@ -212,8 +212,8 @@ func TestRollout_CancelledSecondRenderIsNotChargedForTheFirst(t *testing.T) {
 }
 
 func TestRollout_HungCandidateLeavesTimeForTheFallback(t *testing.T) {
-	r := request("a tenant", "1", func(r *Request) { r.DeadlineSeconds = 600 })
-	for toCandidate, want := range map[bool]time.Duration{true: 200 * time.Second, false: 0} {
+	r := request("a tenant", "1", func(r *Request) { r.DeadlineSeconds = 1770 })
+	for toCandidate, want := range map[bool]time.Duration{true: 590 * time.Second, false: 0} {
 		route(&r, toCandidate)
 		spec, err := r.Spec()
 		if err != nil || spec.Timeouts != (gang.HangTimeouts{Start: want, Step: want, Finish: want}) {
