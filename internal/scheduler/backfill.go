@@ -54,7 +54,7 @@ func (b *backfill) next() *state.Pending {
 }
 
 func (b *backfill) sortKey(pending *state.Pending) order.SortKey {
-	return b.pass.Order.TenantSortKey(pending.Tenant, 0, pending.Seq)
+	return order.TenantSortKey(b.pass.Engine, pending.Tenant, 0, pending.Seq)
 }
 
 // nextInClass returns the first gang of a class that might start or preempt, or nil. If rewind is set, the search

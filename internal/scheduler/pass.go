@@ -104,6 +104,11 @@ func (p passRunner) evaluateLenders(pending *state.Pending) (served bool) {
 // evaluate finds a gang's cheapest option and executes it. It reports whether the gang is blocked, which means that
 // it has to wait for GPUs.
 func (p passRunner) evaluate(pending *state.Pending, phase state.Phase) (blocked bool) {
+	if p.queuesForLanes(pending) {
+		p.LeftWaiting = true
+		p.CountBlocked(pending)
+		return true
+	}
 	c := place.NewChooser(p.Pass, pending, phase)
 	best := cheapestOption(c)
 	switch {
@@ -147,6 +152,15 @@ func (p passRunner) evaluate(pending *state.Pending, phase state.Phase) (blocked
 		p.BlocksAll = pending
 	}
 	return true
+}
+
+// queuesForLanes reports whether a gang behind the front keeps waiting for warm lanes, so that it needs no search.
+func (p passRunner) queuesForLanes(pending *state.Pending) bool {
+	if p.AtFront(pending.Tier, pending.Shape) || pending == p.Lender {
+		return false
+	}
+	_, queued := place.QueuedWarmStart(p.Engine, pending)
+	return queued
 }
 
 // cheapestOption returns a gang's cheapest option, or nil. It tries the nodes that have the gang's checkpoint, then
@@ -197,6 +211,12 @@ func cheapestOption(c *place.Chooser) *place.Option {
 	}
 	c.EachSize(mayStart && !lightLoad, place.Anywhere, c.OfferStart)
 	c.EachSize(mayPreempt && !c.Satisfied, place.Anywhere, offerPreemption)
+	if c.SkipLoad() {
+		if mayPreempt {
+			preempt.AllowSearch(c)
+		}
+		return nil
+	}
 	if mayWait && (c.Best == nil || c.Best.Action == place.Wait && c.Best.Delay > pending.Shape.Load && closed == nil) {
 		reserve.OfferColdWait(c, closed)
 	}

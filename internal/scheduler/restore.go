@@ -257,6 +257,7 @@ func (rs *restorer) restorePendingGang(s WaiterState) error {
 		Promise: state.Promise{Start: s.Start, Since: s.Since, Due: s.Due}, PricedAt: s.PricedAt, OvertakenByGPUs: s.Passed, TimeAsHead: s.Leading, Wait: state.WaitState{Obstacle: state.Obstacle{Code: s.Code, By: s.For}},
 	}
 	pending.SetShape(sh)
+	pending.SkippedLoadAt = s.SkippedLoadAt
 	pending.OrgHeadSince = s.LeadsOrganization
 	if pending.IsOrgHead() {
 		e.state.Queue.OrgHeads = append(e.state.Queue.OrgHeads, pending)

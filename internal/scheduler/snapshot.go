@@ -114,6 +114,7 @@ type WaiterState struct {
 	Since         time.Time          `json:"since,omitzero"`
 	Due           time.Time          `json:"due,omitzero"`
 	PricedAt      time.Time          `json:"priced_at,omitzero"`
+	SkippedLoadAt time.Time          `json:"skipped_load_at,omitzero"`
 	Passed        int                `json:"passed,omitempty"`
 	Leading       time.Duration      `json:"leading_ns,omitempty"`
 	ReviewedAt    time.Time          `json:"reviewed_at,omitzero"`
@@ -327,6 +328,7 @@ func (b *snapshotBuilder) pendingGang(pending *state.Pending) WaiterState {
 		Gang: pending.Gang, Estimate: pending.Estimate, Shape: b.shape(pending.Shape), Code: pending.Wait.Code, For: pending.Wait.By,
 		ReviewedAt: pending.ReviewedAt, Draining: pending.Draining, Displaced: pending.Displaced, ExpectedStart: pending.ExpectedStart, Arrived: pending.Arrived,
 		Start: pending.Promise.Start, Since: pending.Promise.Since, Due: pending.Promise.Due, PricedAt: pending.PricedAt, Passed: pending.OvertakenByGPUs, Leading: pending.TimeAsHead, LeadsOrganization: pending.OrgHeadSince,
+		SkippedLoadAt: pending.SkippedLoadAt,
 	}
 }
 

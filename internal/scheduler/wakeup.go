@@ -49,6 +49,9 @@ func (e *Engine) NextCoarse(skip time.Duration) (at time.Time, ok bool) {
 			next.Add(state.StartOf(pending.Reservation, e.state.Now))
 		}
 	}
+	for _, pending := range e.state.Queue.SkippedLoad {
+		next.Add(place.SkipsLoadUntil(pending))
+	}
 	for _, pending := range e.state.Queue.OrgHeads {
 		if pending.Shape.LoadMatters {
 			next.Add(place.WarmWaitDeadline(pending))

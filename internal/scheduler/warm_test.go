@@ -58,6 +58,20 @@ func TestWarm_GangWaitsForALaneGivenAMeasuredLoadTime(t *testing.T) {
 	h.requireNode("second", "n-1")
 }
 
+func TestWarm_EveryGangOfABatchHasAnExpectedStart(t *testing.T) {
+	h := warmHarness(t, 4, 0)
+	h.submitModel("first", "low", "a", 3*time.Second)
+	h.advance(41 * time.Second)
+	for i := range 12 { // more gangs than can hold reservations
+		id := fmt.Sprint("clip-", i)
+		h.submitModel(id, "low", "a", 3*time.Second)
+		want := int64(2000 + 3000*i)
+		if r, _, _ := h.e.Explainer(h.now).Reason(gang.ID(id)); r.Code != client.WaitWarmLane || r.StartsInMillis != want {
+			t.Errorf("%s has the reason %+v, want a wait of %d ms for a warm lane", id, r, want)
+		}
+	}
+}
+
 func TestWarm_FreedLaneGoesToAGangOfItsModel(t *testing.T) {
 	h := warmHarness(t, 2, 0)
 	h.submitModel("a1", "low", "a", 5*time.Minute)

@@ -121,6 +121,9 @@ func (ex *Explainer) ReasonOf(pending *state.Pending) ganginfo.WaitReason {
 	}
 	ex.addParking(pending, &r)
 	r.Blocker = ex.runningBlocker(pending)
+	if start, queued := place.QueuedWarmStart(ex.e, pending); queued {
+		r.StartsInMillis = max(1, start.Sub(ex.now).Milliseconds())
+	}
 	if start := pending.ReservedStart(); !start.IsZero() {
 		r.StartsInMillis = max(1, start.Sub(ex.now).Milliseconds())
 		next := state.Wakeup{Now: ex.now}

@@ -188,12 +188,11 @@ func (ex *Explainer) aheadIn(l *state.TenantLine, g contract.Gang) []*state.Pend
 
 // compareShares compares an account and a tenant by fair share. The tenant may have no account yet.
 func (ex *Explainer) compareShares(a *fairshare.Account, tenant string) int {
-	o := order.Ordering{Rules: entitlement.Of(ex.e)}
 	other := order.SortKey{}
 	if b := ex.e.Ledger.Accounts()[tenant]; b != nil {
-		other = o.TenantSortKey(b, 0, 0)
+		other = order.TenantSortKey(ex.e, b, 0, 0)
 	}
-	return o.TenantSortKey(a, 0, 0).Compare(other)
+	return order.TenantSortKey(ex.e, a, 0, 0).Compare(other)
 }
 
 // addRivals adds the gangs that would start before g, including all gangs of higher tiers. Within g's tier each start

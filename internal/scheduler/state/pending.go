@@ -50,7 +50,9 @@ type Pending struct {
 	Promise     Promise
 	// PricedAt is when all of the gang's options were last priced at the front of its tier.
 	PricedAt time.Time
-	Plan     *Plan
+	// SkippedLoadAt is when the gang first chose to wait for warm lanes rather than load its model, or zero.
+	SkippedLoadAt time.Time
+	Plan          *Plan
 }
 
 // Queued reports whether a gang, which may be nil, is still in the queue.

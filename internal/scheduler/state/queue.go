@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
@@ -20,6 +21,8 @@ type Queue struct {
 	Displaced []*Pending
 	// Uploading lists the gangs that can start nowhere until their checkpoint upload ends, sorted by arrival.
 	Uploading []*Pending
+	// SkippedLoad lists the gangs with a SkippedLoadAt.
+	SkippedLoad []*Pending
 	// OrgHeads lists each organization's first blocked gang within a guarantee, as of the last pass.
 	OrgHeads []*Pending
 	// unresolved is set if a gang may have an unresolved shape.
@@ -42,6 +45,9 @@ func (q *Queue) Add(pending *Pending) {
 	if !pending.NotBefore.IsZero() {
 		q.Backoff = append(q.Backoff, pending)
 	}
+	if !pending.SkippedLoadAt.IsZero() {
+		q.SkippedLoad = append(q.SkippedLoad, pending)
+	}
 	if pending.Displaced.Matters() {
 		at, _ := slices.BinarySearchFunc(q.Displaced, pending, BySeq)
 		q.Displaced = slices.Insert(q.Displaced, at, pending)
@@ -61,11 +67,22 @@ func (q *Queue) Remove(pending *Pending) {
 	if !pending.NotBefore.IsZero() {
 		q.Backoff = slices.DeleteFunc(q.Backoff, func(o *Pending) bool { return o == pending })
 	}
+	if !pending.SkippedLoadAt.IsZero() {
+		q.SkippedLoad = slices.DeleteFunc(q.SkippedLoad, func(o *Pending) bool { return o == pending })
+	}
 	if pending.Displaced.Matters() {
 		q.Displaced = slices.DeleteFunc(q.Displaced, func(o *Pending) bool { return o == pending })
 	}
 	if pending.AwaitsUpload() {
 		q.Uploading = slices.DeleteFunc(q.Uploading, func(o *Pending) bool { return o == pending })
+	}
+}
+
+// RecordSkippedLoad records that a gang waits for warm lanes rather than load its model. Only the first time counts.
+func (q *Queue) RecordSkippedLoad(pending *Pending, now time.Time) {
+	if pending.SkippedLoadAt.IsZero() {
+		pending.SkippedLoadAt = now
+		q.SkippedLoad = append(q.SkippedLoad, pending)
 	}
 }
 

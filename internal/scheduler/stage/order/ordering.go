@@ -76,8 +76,8 @@ func (a SortKey) Compare(b SortKey) int {
 
 // TenantSortKey returns the sort key of a tenant's gang with the arrival number seq. It leaves excludedGPUs of the
 // running GPUs out of the usage.
-func (o *Ordering) TenantSortKey(t *fairshare.Account, excludedGPUs int, seq uint64) SortKey {
-	if o.Engine.Config.Policy.Arrival {
+func TenantSortKey(e *state.Engine, t *fairshare.Account, excludedGPUs int, seq uint64) SortKey {
+	if e.Config.Policy.Arrival {
 		return SortKey{seq: seq}
 	}
 	return SortKey{t.Top().Usage(excludedGPUs), t.Lead(), seq}
@@ -86,7 +86,7 @@ func (o *Ordering) TenantSortKey(t *fairshare.Account, excludedGPUs int, seq uin
 // SortKeyOf returns a gang's sort key. The usage leaves out the runs of the gang's organization that backfilled past
 // it, so that they do not cost the gang its position.
 func (o *Ordering) SortKeyOf(pending *state.Pending) SortKey {
-	return o.TenantSortKey(pending.Tenant, pending.OvertakenByGPUs, pending.Seq)
+	return TenantSortKey(o.Engine, pending.Tenant, pending.OvertakenByGPUs, pending.Seq)
 }
 
 // firstIn returns the first remaining gang of a line. If want is not nil, it returns the first one that want accepts,
@@ -170,7 +170,7 @@ func (o *Ordering) all() (out []*state.Pending) {
 // appendRest appends a tier's remaining gangs by their tenants' shares, then by arrival.
 func (o *Ordering) appendRest(out []*state.Pending, t *state.Tier) []*state.Pending {
 	byShare := func(a, b *state.TenantLine) int {
-		return o.TenantSortKey(a.Tenant, 0, 0).Compare(o.TenantSortKey(b.Tenant, 0, 0))
+		return TenantSortKey(o.Engine, a.Tenant, 0, 0).Compare(TenantSortKey(o.Engine, b.Tenant, 0, 0))
 	}
 	lines := slices.SortedFunc(slices.Values(t.TenantLines), byShare)
 	tied := len(out) // the index in out of the first gang whose tenant has the current share

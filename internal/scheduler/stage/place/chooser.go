@@ -29,8 +29,10 @@ type Chooser struct {
 	Front bool
 	// MustStart is set if the gang may wait only when it can neither start nor preempt.
 	MustStart bool
-	Sizes     []placement.Size
-	Evictions EvictionRules
+	// DoubtsWait is set if no wait is trusted to be shorter than a load (see doubtsReservation).
+	DoubtsWait bool
+	Sizes      []placement.Size
+	Evictions  EvictionRules
 
 	Best *Option
 	// Obstacle is the first reservation or maintenance window that ruled out a start. CouldStart is set if the gang
@@ -62,6 +64,7 @@ func NewChooser(p *order.Pass, pending *state.Pending, phase state.Phase) *Choos
 		c.Evictions.timeAsHead = pending.TimeAsHead
 	}
 	c.pricing = newPricing(p.Engine, pending, &c.Evictions)
+	c.DoubtsWait = c.doubtsReservation()
 	return c
 }
 
@@ -108,6 +111,9 @@ func (c *Chooser) improves(p price) bool {
 // Offer keeps an option if it is the cheapest so far.
 func (c *Chooser) Offer(o *Option) {
 	pending := c.Gang
+	if o.Action == Wait && c.DoubtsWait {
+		o.Delay = max(o.Delay, pending.Shape.Load)
+	}
 	o.price = c.priceOf(o)
 	c.CouldStart = c.CouldStart || o.Action != Wait
 	c.Satisfied = c.Satisfied || o.price.missedTargets == 0 && (o.Action != Wait || o.Delay+pending.LaneSetup(o.Holds, c.Engine.Now) <= briefWait)

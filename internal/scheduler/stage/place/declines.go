@@ -36,10 +36,10 @@ func DeclinesFreeGPUs(p *order.Pass, t *state.Tier) bool {
 
 func declines(p *order.Pass, pending *state.Pending) bool {
 	e := p.Engine
-	if r := pending.Reservation; r != nil && slices.Contains(e.Calendar.All(), r) && r.Start < e.Now.Add(pending.Shape.Load).UnixNano() {
+	if r := pending.Reservation; e.Calendar.Has(r) && r.Start < e.Now.Add(pending.Shape.Load).UnixNano() {
 		return false
 	}
-	if !admit.Runnable(e, pending) {
+	if _, queued := QueuedWarmStart(e, pending); queued || !admit.Runnable(e, pending) {
 		return false
 	}
 	defer e.Cluster.Rollback(e.Cluster.Mark())

@@ -16,20 +16,27 @@ import (
 func MaySearch(c *place.Chooser) bool {
 	pending := c.Gang
 	e := c.Engine
-	key := order.SearchKey{Class: c.Gang.Subqueue.Class}
-	reclaims := reclaims(c, contract.FewestGPUs(pending.Spec))
-	if len(pending.Tier.Preempts) == 0 && !reclaims || !allowedToPreempt(c) {
+	key := searchKey(c)
+	if len(pending.Tier.Preempts) == 0 && key.Tenant == nil || !allowedToPreempt(c) {
 		return false
 	}
 	if c.Front {
 		return true
 	}
-	if reclaims {
-		key.Tenant = pending.Tenant
-	}
 	first := !c.Searched[key]
 	c.Searched[key] = true
 	return first && (c.Phase != state.ByShare || ClassMayPreempt(e, key.Class))
+}
+
+// AllowSearch lets the next gang of a class search for victims, because this gang has declined the option that it found.
+func AllowSearch(c *place.Chooser) { delete(c.Searched, searchKey(c)) }
+
+func searchKey(c *place.Chooser) order.SearchKey {
+	key := order.SearchKey{Class: c.Gang.Subqueue.Class}
+	if reclaims(c, contract.FewestGPUs(c.Gang.Spec)) {
+		key.Tenant = c.Gang.Tenant
+	}
+	return key
 }
 
 func allowedToPreempt(c *place.Chooser) bool {

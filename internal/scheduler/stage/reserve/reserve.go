@@ -41,7 +41,7 @@ func Add(p *order.Pass, pending *state.Pending, r *reservation.Reservation, phas
 func Publish(e *state.Engine) {
 	q := e.Queue
 	q.Reserved = slices.DeleteFunc(q.Reserved, func(pending *state.Pending) bool {
-		if !slices.Contains(e.Calendar.All(), pending.Reservation) {
+		if !e.Calendar.Has(pending.Reservation) {
 			pending.Reservation = nil
 		}
 		return pending.Reservation == nil

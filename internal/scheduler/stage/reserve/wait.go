@@ -18,7 +18,7 @@ const repricePeriod = time.Second
 func KeepWaiting(c *place.Chooser) bool {
 	pending := c.Gang
 	now := c.Engine.Now
-	if pending.Reservation == nil || pending.Draining || !now.After(pending.PricedAt) || !now.Before(RepriceAt(pending)) {
+	if pending.Reservation == nil || pending.Draining || c.DoubtsWait || !now.After(pending.PricedAt) || !now.Before(RepriceAt(pending)) {
 		return false
 	}
 	if DrainsTooLong(c, pending.Reservation) {
