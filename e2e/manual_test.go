@@ -96,7 +96,7 @@ func (r manualReader) follow(t *testing.T, page, name string) {
 	must(t, os.MkdirAll(filepath.Join(r.dir, name), 0o755))
 	must(t, os.Chown(filepath.Join(r.dir, name), nobodyID, nobodyID))
 	script := fmt.Sprintf("%s\nexport HOME=%s/%s; cd\n%s\n", prelude, manualRoot, name, fixture)
-	if strings.Contains(string(text), "gangrun-*.whl") {
+	if strings.Contains(string(text)+string(fixture), "gangrun-*.whl") {
 		script += installGangrun
 	}
 	if strings.Contains(string(text), "from openai import") {
