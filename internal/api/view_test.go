@@ -29,6 +29,7 @@ var omitted = map[string]string{
 	"gang.Derived.LoadTogether":  "shown by the template",
 	"gang.Derived.LoadCheck":     "shown in the name of the gang",
 	"gang.Derived.Suspect":       "served as avoid",
+	"gang.Derived.QueueOrder":    "shown as the position",
 	"gang.Derived.RunAs":         "only nodes need it",
 	"gang.Derived.Profile":       "served as reuse",
 	"gang.Spec.Checks":           "shown by the GPUs of its member",

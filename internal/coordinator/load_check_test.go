@@ -134,3 +134,22 @@ func TestSuspectNode_IsUsedOnlyIfThereIsNoOther(t *testing.T) {
 		}
 	}
 }
+
+func TestSecondGang_TakesTheFirstOnesPlace(t *testing.T) {
+	w := minWarmWorld(t, 1, 0)
+	var ids []gang.ID
+	for range 6 {
+		ids = append(ids, w.submit(simSpec(8, 8)))
+	}
+	w.await(ids[0], gang.Succeeded)
+	first := w.core.View().Statuses(ids[:1])[0]
+	if len(first.Attempts) != 1 {
+		t.Errorf("the video service would see the attempts %+v, want one", first.Attempts)
+	}
+	second := simSpec(8, 8)
+	second.QueueOrder = first.Seq
+	w.await(w.submit(second), gang.Succeeded)
+	if state := w.state(ids[5]); state != gang.Queued {
+		t.Errorf("the last of the earlier gangs is %s, want it still queued", state)
+	}
+}

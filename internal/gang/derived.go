@@ -33,6 +33,8 @@ type Derived struct {
 	ImageWarning string `json:"image_warning,omitempty"`
 	// Suspect is a node that the gang avoids from its first attempt, or nil. Only the video service sets it.
 	Suspect *SuspectNode `json:"suspect,omitempty"`
+	// QueueOrder becomes Record.Order. It gives a video's second gang the first one's place in the queue.
+	QueueOrder uint64 `json:"queue_order,omitempty"`
 	// LoadCheck marks the warm-up gang with which a rollout checks that its candidate loads. Other warm-up gangs take
 	// only spare GPUs, but this one waits its turn like a user's gang.
 	LoadCheck bool `json:"load_check,omitempty"`

@@ -1,6 +1,7 @@
 package video
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -28,6 +29,8 @@ type Rollout struct {
 
 // Render is what a trial needs to know about a gang that has ended.
 type Render struct {
+	// QueueOrder is the gang's place in the queue, which a second gang takes over.
+	QueueOrder uint64 `json:"queue_order,omitempty"`
 	// Nodes are the IDs of the nodes of the last attempt.
 	Nodes []string `json:"nodes,omitempty"`
 	// Crashed is set if the model's runner made an attempt fail, even if a later attempt succeeded. A gang on the
@@ -124,7 +127,7 @@ func (m *StateMachine) recordRender(v *entry, g *ganginfo.Status) {
 	if t == nil {
 		return
 	}
-	var render Render
+	render := Render{QueueOrder: cmp.Or(g.Order, g.Seq)}
 	for _, attempt := range g.Attempts {
 		render.Crashed = render.Crashed || attempt.Party == gang.PartyGang
 	}
@@ -260,6 +263,7 @@ func (m *StateMachine) renderAgain(v *entry, fault, why string) {
 	}
 	rollout.Fallback = gang.Pin{}
 	rollout.Withdrawn = false
+	r.Plan.Gang.QueueOrder = rollout.Render.QueueOrder
 	rollout.Render = Render{}
 
 	r.Plan.Gang.Model = fallback.String()

@@ -22,7 +22,7 @@ func New(spec gang.Spec, seq uint64, now time.Time) *Gang {
 		id = spec.GangOfVideo()
 	}
 	g := &Gang{spec: &spec, storage: storageNew, rec: gang.Record{
-		Version: gang.SchemaVersion, ID: id, State: gang.Queued, Seq: seq,
+		Version: gang.SchemaVersion, ID: id, State: gang.Queued, Seq: seq, Order: spec.QueueOrder,
 		Tenant: spec.Tenant, Tier: spec.Tier, Template: spec.Template,
 		GPUs: spec.GPUs, Accepted: gang.Millis(now),
 	}}

@@ -29,13 +29,13 @@ func (v *Reader) Gang(id gang.ID) *ganginfo.Status {
 	return nil
 }
 
-// Statuses returns the known gangs among ids, without specifications.
+// Statuses returns the known gangs among ids. Only those that have ended have their specification and attempts.
 func (v *Reader) Statuses(ids []gang.ID) []ganginfo.Status {
 	var out []ganginfo.Status
 	explainer := v.src.Engine.Explainer(v.Now())
 	for _, id := range ids {
 		if g := v.src.Gangs.Get(id); g != nil {
-			out = append(out, v.Describe(g, false, explainer))
+			out = append(out, v.Describe(g, g.State().Terminal(), explainer))
 		}
 	}
 	return out

@@ -491,6 +491,7 @@ func uploads(t *testing.T) []byte {
 		g.UploadTime = time.Minute
 		g.Spec.Suspect = &gang.SuspectNode{Node: "n2", Refuse: true}
 		g.Spec.LoadCheck = true
+		g.Spec.QueueOrder = g.Seq
 	}
 	rec.apply(time.Second, twoGPUs("n1", "l0", nil), newSubmit("g", 1, "low", "t", 2, uploading))
 	rec.startRecording(rules, rec.e.Snapshot())
