@@ -84,7 +84,7 @@ func TestSnapshot_CoversEveryField(t *testing.T) {
 			kept: "now cluster calendar ledger pools tiers models queue runs plans windows Counts", derived: "config hasQuotas quotaHolds placer selector shapes cache", transient: "step",
 		},
 		reflect.TypeFor[shape.Models]():            {kept: "learned learnedWakes", derived: "policy opening configured anyLoad"},
-		reflect.TypeFor[state.Queue]():             {kept: "byID", derived: "shapes backoff displaced uploading reserved orgHeads unresolved", transient: "lastOrderingID"},
+		reflect.TypeFor[state.Queue]():             {kept: "byID", derived: "shapes backoff displaced uploading reserved skippedLoad orgHeads unresolved", transient: "lastOrderingID"},
 		reflect.TypeFor[state.RunTable]():          {kept: "byID seats byEnd", derived: "cluster calendar shapes byNode byTenant elastic", transient: "preempted"},
 		reflect.TypeFor[preload.Preloader]():       {kept: "requests sweep", derived: "engine omitted"},
 		reflect.TypeFor[state.PlanTable]():         {kept: "all preemptions"},
@@ -100,7 +100,7 @@ func TestSnapshot_CoversEveryField(t *testing.T) {
 		reflect.TypeFor[placement.Size]():          {kept: "Request Slower"},
 		reflect.TypeFor[placement.Request]():       {kept: "Members PerNode Spare GPU MemoryMiB Need Require Narrowest Warm Parked Within Home Avoid Segment NoSpot Missing"},
 		reflect.TypeFor[state.Pending](): {
-			kept: "Gang shape estimate reviewedAt draining displaced arrived expectedStart timeAsHead orgHeadSince overtakenByGPUs reservation promise pricedAt plan wait", derived: "tier tenant sizes subqueue minRunTime", transient: "takenBy",
+			kept: "Gang shape estimate reviewedAt draining displaced arrived expectedStart timeAsHead orgHeadSince overtakenByGPUs reservation promise pricedAt skippedLoadAt plan wait", derived: "tier tenant sizes subqueue minRunTime", transient: "takenBy",
 		},
 		reflect.TypeFor[state.Run](): {
 			kept:    "id seq attempt spec shape place size gpu began ready handover unconfirmed cold done saved estimate rate reportsSaves end slice lost saveCost uploadTime download unsavedAfter estimateFromProgress loan displaced disfavor backfilled overtook stop plan",
