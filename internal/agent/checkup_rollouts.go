@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/fleet/catalog"
@@ -69,7 +70,8 @@ type failureSample struct{ failed, total float64 }
 
 func sampleOf(r catalog.Results) failureSample {
 	failed := r.Blocked + r.Failures()
-	for _, cause := range outsideCauses {
+	// The current version's videos succeed despite a warning, so only the candidate could have failed for one.
+	for _, cause := range slices.Concat(outsideCauses, video.DoubtfulWarnings) {
 		failed -= r.Failed[cause]
 	}
 	return failureSample{failed: float64(failed), total: float64(failed + r.Succeeded)}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/warmups"
 	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/gang"
@@ -71,6 +72,7 @@ func TestLoadCheck_BlamesAnInvalidModel(t *testing.T) {
 
 func TestLoadCheck_FaultyNodeDoesNotCount(t *testing.T) {
 	w := minWarmWorld(t, 2, 0)
+	w.runSteps = 1 << 30
 	busy, _ := w.startGang(2, simSpec(8, 8))
 	healthy := w.core.gangs.Get(busy).Lanes()[0].Node()
 	var faulty *simNode
@@ -81,6 +83,8 @@ func TestLoadCheck_FaultyNodeDoesNotCount(t *testing.T) {
 		return k.node == faulty
 	}
 	w.startLoadCheck(simTemplate)
+	w.runFor(3 * time.Minute) // an ordinary gang would return to the faulty node after two
+	w.send(msg.CancelRequest{ID: busy})
 	if got := w.awaitLoadCheck(); got.Ready != 1 || got.Broken != "" || faulty == nil {
 		t.Errorf("got %+v, want a load on the other node", got)
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/feed"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
@@ -59,9 +60,20 @@ func (w *warmupAdapter) recordSubmission(in msg.WarmupsSubmitted) {
 
 func warmupGang(g *gangs.Gang) warmups.Gang {
 	return warmups.Gang{
-		ID: g.ID(), Spec: g.Spec(), State: g.State(), Why: g.Why(), Attempts: g.Attempts(),
+		ID: g.ID(), Spec: g.Spec(), State: g.State(), Why: g.Why(), RunnerFailures: runnerFailures(g),
 		Accepted: time.UnixMilli(g.Accepted()), Ended: time.UnixMilli(g.Times().Ended),
 	}
+}
+
+// runnerFailures returns the reasons of the attempts that a gang's runner has failed.
+func runnerFailures(g *gangs.Gang) (reasons []string) {
+	for _, a := range g.Attempts() {
+		// A runner that twice finds its model invalid fails as a template that cannot start.
+		if a.Party == gang.PartyGang || a.Failure == string(failure.TemplateBroken) {
+			reasons = append(reasons, a.Why)
+		}
+	}
+	return reasons
 }
 
 func warmupLane(l *lanes.Lane) warmups.Lane {

@@ -18,12 +18,12 @@ type HangTimeouts struct {
 // ShortestDefaultTimeout is the lowest value that a default hang timeout can have.
 const ShortestDefaultTimeout = 10 * time.Minute
 
-// AtMost returns the timeouts, shortened to a limit. A default stays if it may already be shorter.
-func (t HangTimeouts) AtMost(limit time.Duration) HangTimeouts {
-	for _, timeout := range []*time.Duration{&t.Start, &t.Step, &t.Finish} {
-		if limit < cmp.Or(*timeout, ShortestDefaultTimeout) {
-			*timeout = limit
-		}
+// WithShorterDefaults returns the timeouts with limit in place of each that is not set, if limit is below all defaults.
+func (t HangTimeouts) WithShorterDefaults(limit time.Duration) HangTimeouts {
+	if limit < ShortestDefaultTimeout {
+		t.Start = cmp.Or(t.Start, limit)
+		t.Step = cmp.Or(t.Step, limit)
+		t.Finish = cmp.Or(t.Finish, limit)
 	}
 	return t
 }

@@ -52,14 +52,14 @@ type FirstRender struct {
 	GPUMillis int64 `json:"gpu_ms,omitempty"`
 }
 
-// doubtfulWarnings are the codes of the warnings that suggest broken weights. The others depend on the request or on
+// DoubtfulWarnings are the codes of the warnings that suggest broken weights. The others depend on the request or on
 // the template, which both versions share.
-var doubtfulWarnings = []string{"mostly_black", "mostly_still"}
+var DoubtfulWarnings = []string{"mostly_black", "mostly_still"}
 
 // doubtOf returns the code of the first doubtful warning, or "".
 func doubtOf(warnings []Warning) string {
 	for _, w := range warnings {
-		if slices.Contains(doubtfulWarnings, w.Code) {
+		if slices.Contains(DoubtfulWarnings, w.Code) {
 			return w.Code
 		}
 	}
@@ -82,16 +82,17 @@ func (r *Record) infraRetries() int {
 	return r.Plan.Gang.InfraRetries
 }
 
-// hangTimeouts returns the hang timeouts of the video's current gang. On the candidate, they are short enough to
-// leave the fallback time before the deadline.
+// hangTimeouts returns the hang timeouts of the video's current gang. On the candidate, the defaults are short enough
+// to leave the fallback time before the deadline. Test videos are exempt, so that they can warm a lane that is only
+// slow to compile.
 func (r *Record) hangTimeouts() gang.HangTimeouts {
 	timeouts := r.Plan.Gang.Timeouts
-	if !r.hasFallback() || r.Plan.DeadlineSeconds == 0 {
+	if !r.hasFallback() || r.Rollout.Test || r.Plan.DeadlineSeconds == 0 {
 		return timeouts
 	}
 	deadline := time.Duration(r.Plan.DeadlineSeconds) * time.Second
 	run := time.Duration(r.Plan.RunMillis) * time.Millisecond
-	return timeouts.AtMost(max(deadline/3, 2*run))
+	return timeouts.WithShorterDefaults(max(deadline/3, 2*run))
 }
 
 // GangID returns the ID of the gang that renders the video now.

@@ -53,8 +53,10 @@ func nodesToAvoid(p gang.Placement, attempt int) (nodes []string) {
 	return nodes
 }
 
+// trackAvoidance makes a gang's node preferences expire. Those of a load check last, because it must not return to the
+// node on which it failed while another node could run it.
 func (q *Queue) trackAvoidance(g *Gang) {
-	if len(g.rec.Avoid) > 0 {
+	if len(g.rec.Avoid) > 0 && !g.spec.LoadCheck {
 		q.avoiding[g.rec.ID] = g
 	}
 }

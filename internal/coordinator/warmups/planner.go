@@ -9,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/fleet/catalog"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
@@ -158,8 +157,8 @@ type Gang struct {
 	Spec  *gang.Spec
 	State gang.State
 	Why   string
-	// Attempts are the attempts that have ended, oldest first.
-	Attempts        []gang.Attempt
+	// RunnerFailures are the reasons of the attempts whose runner failed to load, oldest first.
+	RunnerFailures  []string
 	Accepted, Ended time.Time
 }
 
@@ -176,17 +175,10 @@ func (g Gang) passedCheck(now time.Time) bool {
 // loadFailure returns why the runner could not load the model, or "" if the gang has not failed for that reason. It
 // takes two attempts to show that. A load check waits for another node after the first, so one faulty node is not enough.
 func (g Gang) loadFailure() string {
-	var failures []string
-	for _, a := range g.Attempts {
-		// A runner that twice finds its model invalid fails as a template that cannot start.
-		if a.Party == gang.PartyGang || a.Failure == string(failure.TemplateBroken) {
-			failures = append(failures, a.Why)
-		}
-	}
-	if g.State != gang.Failed || len(failures) < 2 {
+	if g.State != gang.Failed || len(g.RunnerFailures) < 2 {
 		return ""
 	}
-	return "gang " + string(g.ID) + ": " + failures[0]
+	return "gang " + string(g.ID) + ": " + g.RunnerFailures[0]
 }
 
 func (g Gang) backsOff(now time.Time) bool {

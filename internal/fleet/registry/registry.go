@@ -50,7 +50,7 @@ type Config struct {
 	Cluster Cluster
 	// SharedDir returns a template's checkpoint_dir, or "" if that is unknown.
 	SharedDir func(ctx context.Context, template string) string
-	Log hclog.Logger
+	Log       hclog.Logger
 	// Counters count the results of rollouts. Each request is counted by one of them.
 	Counters []ResultCounter
 }

@@ -143,11 +143,22 @@ func (r Reader) selectOutput(ctx context.Context, q Query, out output) (Selectio
 // that lead outside, unless another member or attempt has supplied their paths.
 func (o output) selectIn(index dirtar.Index, q Query) (Selection, error) {
 	for _, name := range o.omittedLinks {
-		if _, supplied := index[name]; !supplied && filepath.IsLocal(name) {
+		if filepath.IsLocal(name) && !isTaken(index, name) {
 			index.Add(name, dirtar.Node{Type: fs.ModeSymlink, Target: "/"})
 		}
 	}
 	return selectIn(index, q.Path, q)
+}
+
+// isTaken reports whether the index has a name, or has something other than a folder in place of one of its parents.
+func isTaken(index dirtar.Index, name string) bool {
+	for parent := path.Dir(name); parent != "."; parent = path.Dir(parent) {
+		if node, exists := index[parent]; exists && !node.Type.IsDir() {
+			return true
+		}
+	}
+	_, exists := index[name]
+	return exists
 }
 
 // collisionsOf returns the selected files that may repeat another version, and those other versions.

@@ -149,10 +149,11 @@ func (s *selector) add(entry, selectedAs string, parents []string) error {
 	return nil
 }
 
-// omitLink handles a link that leads outside, whose content the model would lack. A hidden link, such as uv's .venv,
-// belongs to a tool instead of the model.
+// omitLink handles a link that leads outside, whose content the model would lack. It ignores the links that belong to
+// a tool instead of the model, such as uv's .venv and the logs of Weights & Biases.
 func (s *selector) omitLink(entry string) error {
-	if strings.HasPrefix(path.Base(entry), ".") {
+	ofTool := func(name string) bool { return strings.HasPrefix(name, ".") || name == "wandb" }
+	if slices.ContainsFunc(strings.Split(entry, "/"), ofTool) {
 		return nil
 	}
 	if !s.query.Partial {
