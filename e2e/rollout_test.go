@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/video"
 )
 
 // The contents of the reference runner's faults.json for each kind of version.
@@ -50,6 +51,9 @@ func testBrokenVersions(t *testing.T, c *testCluster) {
 	first := u.requestVideo("", "a boat")
 	if last := u.awaitEnd(first.ID, waitTimeout); first.Weights == current || last.Weights != current || *last.Outcome != client.StageSucceeded {
 		t.Errorf("the video began on %s, and is %s on %s; want it to succeed on %s", first.Weights, *last.Outcome, last.Weights, current)
+	}
+	if status := c.run("gangd", "status", first.ID); !strings.Contains(status, string(video.ID(first.ID).GangID())) {
+		t.Errorf("the status does not name the discarded gang:\n%s", status)
 	}
 }
 

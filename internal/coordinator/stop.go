@@ -254,7 +254,7 @@ func (st *stopper) settle(g *gangs.Gang) {
 		case g.Failures() <= g.Spec().InfraRetries && !final:
 			st.requeue(g)
 		case st.reclaims.MayRefund(g):
-		case final:
+		case final, g.Spec().Video != "" && g.Spec().InfraRetries == 0: // on a rollout's candidate, a second gang is the retry
 			st.end(g, gang.Failed, g.Why())
 		default:
 			st.end(g, gang.Failed, g.Why()+fmt.Sprintf("; retries exhausted after attempt %d (infra_retries = %d)", g.Attempt(), g.Spec().InfraRetries))

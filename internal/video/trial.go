@@ -156,7 +156,7 @@ func (m *StateMachine) addRegression(t *trial, r *Record) {
 	t.Evidence.AddRegression(tenant, first.Nodes)
 	switch {
 	case t.Evidence.Broken():
-		t.Broken = fmt.Sprintf("%d videos failed on it, and then succeeded on the current version; gang %s: %s",
+		t.Broken = fmt.Sprintf("%d videos, including any tests, failed on it and then succeeded on the current version; gang %s: %s",
 			t.Evidence.Regressions(), r.ID.GangID(), cmp.Or(first.Why, first.Fault))
 		m.wakeCandidateVideos(t)
 	case t.Evidence.StartTests():

@@ -112,6 +112,7 @@ func TestPrompts_AreReadAsEditorsSaveThem(t *testing.T) {
 		windows, "\ufeff" + windows, utf16(unicode.LittleEndian, unicode.UseBOM), utf16(unicode.BigEndian, unicode.UseBOM),
 		"a café\r\r#1 boat, \"red\"", " a café\t\n\u00a0\u200b\n\ufeff#1 boat, \"red\"\n\n\x1a",
 		"\x1b[32ma café\x1b[0m\n\n#1 \x1b[01;31m\x1b[Kboat\x1b[m\x1b[K, \"red\"\n",
+		"a\u00a0café\n\n#1\u00a0boat, \"red\"\n",
 	} {
 		if got, err := parsePrompts("p.txt", []byte(src)); !slices.Equal(got, want) {
 			t.Errorf("%q: got %v, %v", src, got, err)

@@ -29,10 +29,10 @@ func promptOfArgument(arg string) ([]prompt, error) {
 	switch {
 	case textfile.IndexInvalid([]byte(arg)) >= 0:
 		return nil, errors.New("the prompt is not UTF-8")
-	case trimPrompt(arg) == "":
+	case cleanPrompt(arg) == "":
 		return nil, errors.New("the prompt is empty")
 	}
-	return []prompt{{text: trimPrompt(arg)}}, nil
+	return []prompt{{text: cleanPrompt(arg)}}, nil
 }
 
 // readPromptsFile reads a file, or standard input for "-". It returns when ctx ends, even if the read is blocked.
@@ -81,7 +81,7 @@ func parsePrompts(name string, src []byte) ([]prompt, error) {
 		if textfile.IndexInvalid([]byte(line)) >= 0 {
 			return nil, fmt.Errorf("%s:%d: the line is not UTF-8, or has a NUL byte: save the file as plain text in UTF-8", name, number)
 		}
-		if text := trimPrompt(line); text != "" {
+		if text := cleanPrompt(line); text != "" {
 			prompts = append(prompts, prompt{text: text, line: number})
 		}
 	}
@@ -91,9 +91,11 @@ func parsePrompts(name string, src []byte) ([]prompt, error) {
 	return prompts, nil
 }
 
-// trimPrompt removes a prompt's color codes, as from grep, and the spaces and control characters around it. Those
+// cleanPrompt replaces the no-break spaces of text that was pasted from a web page, which a model would read as other
+// tokens. It also removes color codes, as from grep, and the spaces and control characters around the prompt. Those
 // include the zero-width space, and the byte-order mark of a file that was appended to another.
-func trimPrompt(text string) string {
+func cleanPrompt(text string) string {
+	text = strings.ReplaceAll(text, "\u00a0", " ")
 	return strings.TrimFunc(display.StripColors(text), func(r rune) bool {
 		return unicode.IsSpace(r) || unicode.IsControl(r) || r == '\u200b' || r == '\ufeff'
 	})

@@ -140,7 +140,7 @@ func (s *selector) add(entry, selectedAs string, parents []string) error {
 	case errors.Is(err, errLeadsOutside):
 		return s.omitLink(entry)
 	case err != nil:
-		return pathError(fmt.Sprintf("has a broken link %q, to %q", entry, s.index[entry].Target))
+		return pathError(fmt.Sprintf("has a broken link %q, to %q: push a path without it", entry, s.index[entry].Target))
 	case s.isFolder(resolved):
 		return s.addFolder(resolved, selectedAs, parents)
 	default:

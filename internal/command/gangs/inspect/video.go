@@ -13,6 +13,8 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/lookup"
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 	"github.com/gangd/gangd/internal/command/internal/view"
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/video"
 )
 
 // showVideo prints a video, followed by showGang's output if the token can see its gang.
@@ -55,8 +57,17 @@ func videoFields(t *terminal.Terminal, v client.Video) [][2]string {
 		{"Warnings", strings.Join(warnings, " ")}, {"Ignored fields", strings.Join(v.IgnoredFields, ", ")}, {"Position", view.PositionText(client.Gang{Position: v.QueuePosition})},
 		{"Expected start", t.FutureTime(v.ExpectedStart * 1000)}, {"Expected end", t.FutureTime(v.ExpectedEnd * 1000)}, {"Expected ready", t.FutureTime(v.ExpectedReady * 1000)}, {"Deadline", deadline},
 		{"Tenant", v.Tenant}, {"Tier", v.Tier}, {"Model", cmp.Or(v.Version, v.ModelVersion)}, {"Size", v.Size}, {"Seconds", v.Seconds},
-		{"Created", t.PastTime(v.CreatedAt * 1000)},
+		{"Created", t.PastTime(v.CreatedAt * 1000)}, {"First render", firstRenderText(v)},
 	}
+}
+
+// firstRenderText names the first gang of a video that was rendered again. It returns "" for other videos.
+func firstRenderText(v client.Video) string {
+	id, isVideoGang := video.FromGangID(gang.ID(v.Gang))
+	if !isVideoGang || gang.ID(v.Gang) != id.SecondGangID() {
+		return ""
+	}
+	return fmt.Sprintf("%s, on a rollout's candidate; discarded", id.GangID())
 }
 
 // verdictTable lists the moderation checks that flagged a video.

@@ -37,8 +37,12 @@ func lookupVideo(ctx context.Context, c *client.Client, arg string) (Target, err
 		return Target{}, videoErr
 	}
 	found := Target{ID: string(id.GangID())}
-	if v.Gang != "" { // a video that was rendered again has a second gang
+	if v.Gang != "" {
 		found.ID = v.Gang
+	} else if videoErr != nil {
+		if _, err := c.Gang(ctx, string(id.SecondGangID())); err == nil { // the video was rendered again
+			found.ID = string(id.SecondGangID())
+		}
 	}
 	_, err = c.Gang(ctx, found.ID)
 	switch {
