@@ -88,11 +88,13 @@ func TestCheckup_ExpectsOnlyTheFilesOfPublishedVideos(t *testing.T) {
 		record  video.Record
 		missing bool
 	}{
-		"published": {video.Record{State: video.Succeeded}, true},
-		"rejected":  {video.Record{State: video.Rejected}, false},
-		"deleted":   {video.Record{State: video.Succeeded, Deleted: true}, false},
-		"expired":   {video.Record{State: video.Succeeded, Expires: 1000}, false},
+		"published":      {video.Record{State: video.Succeeded}, true},
+		"rejected":       {video.Record{State: video.Rejected}, false},
+		"rendered again": {video.Record{State: video.Succeeded, Rollout: &video.Rollout{First: new(video.FirstRender)}}, false},
+		"deleted":        {video.Record{State: video.Succeeded, Deleted: true}, false},
+		"expired":        {video.Record{State: video.Succeeded, Expires: 1000}, false},
 	} {
+		c.record.ID, _ = video.FromGangID(id)
 		checks := &checkup{blobs: store, getVideo: func(context.Context, video.ID) (video.View, error) { return video.View{Record: c.record}, nil }}
 		checks.checkBlobs(t.Context(), &coordinator.Census{Results: map[gang.ID]gang.Artifact{id: {Key: "artifacts/absent.mp4"}}})
 		if got := checks.facts.Blob; got.Err != nil || (got.Missing[id] != "") != c.missing {
