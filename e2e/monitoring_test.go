@@ -169,6 +169,11 @@ func monitoringTest(address string) func(*testing.T, *testCluster) {
 		p.await("gangd_preemptions_total"+labels+" >= 1", "gangd_tenant_lost_gpu_seconds_total"+labels+" > 0", "gangd_queued_gangs"+labels+" == 0",
 			"sum(gangd_gangs_finished_total"+labels+") == 2", "gangd_wait_seconds_count"+labels+" >= 2", "gangd_first_step_seconds_count"+labels+" == 2")
 
+		c.pushDDIM(healthyModel)
+		defer c.run("gangd", "model", "remove", "-all", "ddim")
+		c.run("gangd", "model", "rollout", "-detach", c.pushDDIM(unloadable))
+		p.await("gangd_rollout_halted == 1", `ALERTS{alertname="GangdRolloutHalted"}`)
+
 		queries, selectors := c.dashboardQueries(), c.alertSelectors()
 		t.Logf("%d dashboard queries, %d alert selectors", len(queries), len(selectors))
 		if len(queries) == 0 || len(selectors) == 0 {

@@ -60,7 +60,11 @@ var nodeFaults = []fault{
 		s.cut(s.failingNode().place, false, atNomad)
 	}},
 	{name: "a node is cut off from the blob store", repairable: true, inject: func(s *scenario) {
-		s.cut(s.failingNode().place, false, atBlobs)
+		n := s.failingNode()
+		s.cut(n.place, false, atBlobs)
+		if !s.repaired {
+			s.oracle.neverUploads = n
+		}
 	}},
 	{name: "a node is cut off from other nodes", repairable: true, inject: func(s *scenario) {
 		s.setUntilRepair(&s.failingNode().defects.fabricDown)

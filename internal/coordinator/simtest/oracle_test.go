@@ -59,6 +59,9 @@ type oracle struct {
 	// inferred a fault.
 	suspects      int
 	suspectsUntil time.Time
+	// neverUploads is a node that will not reach the blob store again, or nil. A program that has succeeded there is not
+	// run again, so its gang waits for days for the only copy of its files.
+	neverUploads *node
 }
 
 type watchedGang struct {
@@ -165,6 +168,11 @@ func (o *oracle) readRecord(g *watchedGang) {
 	}
 	for _, m := range g.record.Members {
 		g.hit = g.hit || o.damaged[o.w.nodeOf(m.Node).number]&cluster.MaskOf(m.GPUs) != 0
+	}
+	for _, member := range g.record.Uploading {
+		if g.record.State == gang.Finishing && o.w.nodeOf(g.record.Members[member].Node) == o.neverUploads {
+			g.waitsForRepair = true
+		}
 	}
 	for _, a := range g.record.Attempts { // an attempt can end between two checks
 		for _, m := range a.Members {
