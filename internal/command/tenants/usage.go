@@ -196,26 +196,6 @@ func printUsageCSV(ctx context.Context, t *terminal.Terminal, report client.GPUU
 	return flushCSV(ctx, t, w)
 }
 
-func exportTrace(ctx context.Context, t *terminal.Terminal, c *client.Client, q client.GPUUsageQuery) int {
-	// With three decimals, the point could be read as a thousands separator.
-	seconds := func(ms int64) safetext.Value { return fixedPoint(float64(ms)/1000, 4) }
-	w := safetext.NewCSVWriter(t.Out, "submit_s", "gpus", "duration_s", "estimate", "tenant", "tier", "model", "id")
-	for job, err := range c.Trace(ctx, q) {
-		if err != nil {
-			return cmdline.FailQuery(ctx, t, err)
-		}
-		var estimate safetext.Value
-		if job.EstimateMillis > 0 {
-			estimate = seconds(job.EstimateMillis)
-		}
-		if w.Write(seconds(job.Accepted), safetext.Value(fmt.Sprint(job.GPUs)), seconds(job.RunMillis), estimate,
-			safetext.Text(job.Tenant), safetext.Text(job.Tier), safetext.Text(job.Model), safetext.Text(job.ID)) != nil {
-			break
-		}
-	}
-	return flushCSV(ctx, t, w)
-}
-
 func flushCSV(ctx context.Context, t *terminal.Terminal, w *safetext.CSVWriter) int {
 	if err := w.Flush(); err != nil {
 		return cmdline.Fail(ctx, t, fmt.Errorf("write CSV: %w", err))
