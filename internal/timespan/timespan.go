@@ -1,4 +1,4 @@
-// Package timespan parses the durations that users write: Go's syntax, extended with days.
+// Package timespan parses the durations and past times that users write: Go's syntax, extended with days.
 package timespan
 
 import (

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/command/internal/cmdline"
@@ -40,24 +39,8 @@ func Filter(t *terminal.Terminal, flags *flag.FlagSet, f *client.GangFilter) {
 		f.Labels = f.Labels.And(key, value)
 		return Labels{}.Set(text)
 	})
-	flags.Func("since", "Select gangs accepted since `TIME`: an age such as 2h or 7d, a UTC date, or an RFC 3339 time.", pastTimeFlag(t, &f.Since))
-	flags.Func("until", "Select gangs accepted before `TIME`.", pastTimeFlag(t, &f.Until))
-}
-
-func pastTimeFlag(t *terminal.Terminal, into *time.Time) func(string) error {
-	return func(value string) error {
-		if age, err := timespan.Parse(value); err == nil && age >= 0 {
-			*into = t.Now().Add(-age)
-			return nil
-		}
-		for _, layout := range []string{time.DateOnly, time.RFC3339} {
-			if at, err := time.Parse(layout, value); err == nil && at.Unix() > 0 {
-				*into = at
-				return nil
-			}
-		}
-		return errors.New("expected an age such as 2h or 7d, a date such as 2026-03-14, or a time such as 2026-03-14T09:00:00Z")
-	}
+	timespan.PastVar(flags, &f.Since, "since", t.Now, "Select gangs accepted since `TIME`: an age such as 2h or 7d, a UTC date, or an RFC 3339 time.")
+	timespan.PastVar(flags, &f.Until, "until", t.Now, "Select gangs accepted before `TIME`.")
 }
 
 // CheckTargets returns a usage error unless the command line has either IDs, or filters or -all.
