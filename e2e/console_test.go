@@ -190,7 +190,7 @@ func (c *consoleTest) actAsTenant() {
 	private := uitest.Until(`!/studio|render-|client-/.test(document.body.innerText)`)
 	c.do("foreign-gang", uitest.Click("#session", "Sign out"), c.signIn("research.token"), uitest.Shows("main", "Not found"))
 	c.do("tenant", uitest.Click("nav", "Overview"), uitest.Shows("main", "None of your gangs has GPUs"), private)
-	c.do("tenant-cost", uitest.Click("nav", "Cost"), uitest.Shows("main", "Total"), private)
+	c.do("tenant-cost", uitest.Click("nav", "Cost"), uitest.Shows("[data-key=Usage]", "UTC"), private)
 	c.do("cancel", uitest.Click("nav", "Gangs"), uitest.Click(tableRow(c.queued), "Cancel"), private, uitest.Confirm(), uitest.Shows(tableRow(c.queued), "cancelled"))
 	c.awaitState(c.queued, waitTimeout, gang.Cancelled)
 }

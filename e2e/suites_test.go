@@ -118,6 +118,7 @@ func TestChaos(t *testing.T) {
 	c, proxies := startChaosCluster(t)
 	c.runSubtests(t,
 		subtest{name: "image imports continue", run: testImportAcrossFailover},
+		subtest{name: "usage adds up", run: testUsageAcrossFailover},
 		subtest{name: "gangs survive faults", run: func(t *testing.T, c *testCluster) { testGangsSurviveChaos(t, c, proxies) }},
 		subtest{name: "model switches", run: testInterruptedSwitches})
 	if *everything {

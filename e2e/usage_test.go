@@ -46,6 +46,7 @@ func testAccounting(t *testing.T, c *testCluster) {
 	}
 	victim := gang.ID(gangd("submit -detach"))
 	c.awaitState(victim, 2*time.Minute, gang.Running)
+	c.requireContains(c.run("gangd", "usage", "-period", "week", "-by", "tenant"), " billed ") // a tenant whose only gang still runs
 
 	const urgent = " -var tenant=guest -var tier=interactive -var steps=2"
 	c.eventually(time.Minute, "the plan names the node and the victim", func() string {

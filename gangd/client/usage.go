@@ -64,6 +64,20 @@ type UsageBudget struct {
 	Cost       *Amount `json:"cost,omitempty" jsonschema:"Cost per day; absent if unlimited"`
 }
 
+// VideoCharges is what tenants were charged for videos. The charges of each day are kept for two months.
+type VideoCharges struct {
+	Tenants []TenantVideoCharges `json:"tenants" jsonschema:"The tenants that have finished a video, by name"`
+	Total   TenantVideoCharges   `json:"total" jsonschema:"Sum of those"`
+}
+
+// TenantVideoCharges is one tenant's part of VideoCharges.
+type TenantVideoCharges struct {
+	Tenant string `json:"tenant,omitempty" jsonschema:"Tenant name"`
+	Videos int    `json:"videos" jsonschema:"Number of successful videos"`
+	Others int    `json:"not_succeeded" jsonschema:"Number of videos that finished without success"`
+	Cost   Amount `json:"cost" jsonschema:"Amount charged"`
+}
+
 // EstimateVideo prices a request without creating a video.
 func (c *Client) EstimateVideo(ctx context.Context, req VideoRequest) (Estimate, error) {
 	body, err := req.body()

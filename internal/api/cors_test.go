@@ -50,7 +50,7 @@ func TestCORS_CoversOnlyVideoRoutes(t *testing.T) {
 	}
 	s.configure(video.Serving{Origins: []string{appOrigin}})
 	for _, rt := range s.server.routeTable {
-		want := strings.HasPrefix(rt.Path, "/v1/videos") || strings.HasPrefix(rt.Path, "/v1/models") || rt.Path == "/v1/usage"
+		want := strings.HasPrefix(rt.Path, "/v1/videos") || strings.HasPrefix(rt.Path, "/v1/models") || rt.Path == "/v1/usage" || rt.Path == "/v1/usage/videos"
 		url := s.url + strings.NewReplacer("{", "", "}", "").Replace(rt.Path)
 		got := preflight(t, appOrigin, rt.Method, url)
 		if allowed := got.Header.Get(allowOrigin) == appOrigin; allowed != want || allowed && (got.StatusCode != 204 || !strings.Contains(got.Header.Get("Access-Control-Allow-Headers"), "x-stainless-lang")) {

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"time"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api/rest"
@@ -42,7 +41,7 @@ func (s *Server) reportRoutes() []rest.Route {
 	}
 	return []rest.Route{
 		{Method: "GET", Path: "/v1/usage/gpu", Serve: limited(maxUsageReports, s.getGPUUsage), Access: rest.ViewersAndTenants, ID: "getGPUUsage",
-			Summary:   "Report charged GPU time and cost",
+			Summary:   "Report GPU time and cost, and how much was useful, loading, lost or idle",
 			Responses: rest.Responses{200: client.GPUUsage{}}, Params: usageParameters, Errors: []int{400, 422}},
 		{Method: "GET", Path: "/v1/usage/storage", Serve: limitConcurrency(maxUsageReports, s.getStorageUsage), Access: rest.ViewersAndTenants, ID: "getStorageUsage",
 			Summary:   "Report the bytes that finished gangs keep in the blob store",
@@ -65,29 +64,8 @@ func (s *Server) getGPUUsage(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	var total ganginfo.UsageRow
-	for i := range report.Rows {
-		row := &report.Rows[i]
-		if q.OrganizationOf != "" { // an organization's utilization would reveal the gangs of other tenants
-			row.Utilization = gang.Utilization{}
-		}
-		total.Utilization = total.Utilization.Plus(row.Utilization)
-		total.GPUMillis += row.GPUMillis
-		total.CostMicros += row.CostMicros
-	}
-	rest.WriteJSON(w, http.StatusOK, client.GPUUsage{
-		Rows: convertAll(report.Rows, usageRowView), Total: usageRowView(total),
-		UnchargedGPUMillis: report.UnchargedMillis, OmittedGPUMillis: report.OmittedMillis,
-	})
+	rest.WriteJSON(w, http.StatusOK, usageView(report, q))
 	return nil
-}
-
-func usageRowView(r ganginfo.UsageRow) client.GPUUsageRow {
-	return client.GPUUsageRow{
-		Period: r.Period, Organization: r.Organization, Tenant: r.Tenant, Tier: r.Tier, Model: r.Model, GPUMillis: r.GPUMillis,
-		GPUHours: float64(r.GPUMillis) / float64(time.Hour.Milliseconds()), Cost: float64(r.CostMicros) / 1e6,
-		Utilization: utilizationView(r.Utilization),
-	}
 }
 
 func parseUsageQuery(r *http.Request, allowed string) (ganginfo.UsageQuery, error) {
@@ -116,8 +94,8 @@ func confineUsage(q *ganginfo.UsageQuery, tenant string) error {
 		return forbidden("tenant", "a tenant token can read only its own usage")
 	case q.Filter.Tenant != "" || q.ByTenant || !q.ByOrganization && q.Organization == "":
 		q.Filter.Tenant = tenant
-	case q.ByTier || q.ByModel || q.Filter.Tier != "" || q.Filter.Model != "":
-		return forbidden("by", "a tenant token can read its organization's totals, but not by tier or model; add tenant to by for its own usage")
+	case q.ByTier || q.ByModel || q.BySubmitter || q.Filter.Tier != "" || q.Filter.Model != "":
+		return forbidden("by", "a tenant token can read its organization's totals, but not by submitter, tier or model; add tenant to by for its own usage")
 	default:
 		q.OrganizationOf = tenant
 	}
@@ -125,32 +103,15 @@ func confineUsage(q *ganginfo.UsageQuery, tenant string) error {
 }
 
 func readDates(values url.Values, q *ganginfo.UsageQuery) (err error) {
-	q.From, _, err = dateRange(values, "from")
+	q.From, _, err = rest.DateRange(values, "from")
 	if err != nil {
 		return err
 	}
-	_, q.Until, err = dateRange(values, "to")
+	_, q.Until, err = rest.DateRange(values, "to")
 	if !q.Until.IsZero() && !q.From.Before(q.Until) {
 		return rest.Invalid("to", "to must not be before from")
 	}
 	return err
-}
-
-// dateRange returns the bounds of the day or month that a parameter names.
-func dateRange(values url.Values, name string) (start, end time.Time, err error) {
-	text := values.Get(name)
-	if text == "" {
-		return start, end, nil
-	}
-	start, err = time.Parse(time.DateOnly, text)
-	if err == nil {
-		return start, start.AddDate(0, 0, 1), nil
-	}
-	start, err = time.Parse("2006-01", text)
-	if err == nil {
-		return start, start.AddDate(0, 1, 0), nil
-	}
-	return start, end, rest.Invalid(name, "invalid %s %q: expected a date such as 2026-03-14, or a month such as 2026-03", name, text)
 }
 
 func readGrouping(values url.Values, q *ganginfo.UsageQuery) error {
@@ -162,10 +123,12 @@ func readGrouping(values url.Values, q *ganginfo.UsageQuery) error {
 	if len(names) == 0 {
 		names = []string{"tenant", "tier", "model"}
 	}
-	columns := map[string]*bool{"organization": &q.ByOrganization, "tenant": &q.ByTenant, "tier": &q.ByTier, "model": &q.ByModel, "none": new(bool)}
+	columns := map[string]*bool{
+		"organization": &q.ByOrganization, "tenant": &q.ByTenant, "submitter": &q.BySubmitter, "tier": &q.ByTier, "model": &q.ByModel, "none": new(bool),
+	}
 	for _, name := range names {
 		if columns[name] == nil {
-			return rest.Invalid("by", "cannot group by %q: use organization, tenant, tier, model or none", name)
+			return rest.Invalid("by", "cannot group by %q: use organization, tenant, submitter, tier, model or none", name)
 		}
 		*columns[name] = true
 	}

@@ -49,7 +49,7 @@ var parameters = map[string]object{
 	"to":              queryParameter("to", "Last UTC date or month, inclusive", object{"type": "string", "pattern": datePattern}),
 	"period":          queryParameter("period", "Length of each row's period", object{"type": "string", "enum": usagePeriods, "default": "month"}),
 	"organization":    queryParameter("organization", "Only the tenants that are now in this organization", object{"type": "string"}),
-	"by":              queryParameter("by", "Comma-separated columns to group by (organization, tenant, tier and model), or none", object{"type": "string", "default": "tenant,tier,model"}),
+	"by":              queryParameter("by", "Comma-separated columns to group by (organization, tenant, submitter, tier and model), or none", object{"type": "string", "default": "tenant,tier,model"}),
 	"since_ms":        queryParameter("since_ms", "Accepted at or after this time, in Unix milliseconds", object{"type": "integer", "format": "int64"}),
 	"until_ms":        queryParameter("until_ms", "Accepted before this time, in Unix milliseconds", object{"type": "integer", "format": "int64"}),
 	"sort":            queryParameter("sort", "Sort order; by default that of the cursor, or else active. With newest and oldest, gangs never move between pages", object{"type": "string", "enum": ganginfo.ListOrders()}),

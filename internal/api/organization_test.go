@@ -26,12 +26,15 @@ func TestUsage_TenantTokenSeesOnlyOrganizationTotals(t *testing.T) {
 		"by=organization,tenant":      own,
 		"by=organization&tenant=acme": own,
 		"by=none":                     own,
+		"by=submitter":                own,
 	} {
 		if _, body := a.call(t, a.acme, "GET", "/v1/usage/gpu?"+query, ""); !strings.Contains(body, want) {
 			t.Errorf("%s: got %s, want %s", query, body, want)
+		} else if strings.Contains(body, `"split"`) != (want == own) {
+			t.Errorf("%s: got %s, want a split only for the tenant's own usage", query, body)
 		}
 	}
-	for _, query := range []string{"by=organization,model", "by=organization&tier=background", "by=organization&tenant=other"} {
+	for _, query := range []string{"by=organization,model", "by=organization,submitter", "by=organization&tier=background", "by=organization&tenant=other"} {
 		if status, body := a.call(t, a.acme, "GET", "/v1/usage/gpu?"+query, ""); status != http.StatusForbidden {
 			t.Errorf("%s: %d %s, want 403", query, status, body)
 		}

@@ -18,7 +18,7 @@ type fakeReports struct{ scanError error }
 func (fakeReports) Usage(_ context.Context, q ganginfo.UsageQuery) (out ganginfo.UsageReport, _ error) {
 	for _, key := range []gang.UsageKey{{Tenant: "acme"}, {Tenant: "other"}} {
 		if q.Matches(key) {
-			out.Rows = append(out.Rows, ganginfo.UsageRow{UsageKey: key, GPUMillis: 1})
+			out.Rows = append(out.Rows, ganginfo.UsageRow{UsageKey: key, UsageTotals: ganginfo.UsageTotals{GPUMillis: 1}})
 		}
 	}
 	return out, nil

@@ -12,7 +12,7 @@ import (
 )
 
 func TestRoutes_ScopedTokensReachOnlyTheirAPI(t *testing.T) {
-	videoAPI := regexp.MustCompile(`^/v1/((videos|models)(/.*)?|usage|webhooks/secret)$`)
+	videoAPI := regexp.MustCompile(`^/v1/((videos|models)(/.*)?|usage(/videos)?|webhooks/secret)$`)
 	a := newSecuredAgentWith(t, Options{Videos: newFakeVideos(), Webhooks: newFakeVideos()})
 	for i, scope := range []auth.Scope{auth.ScopeVideos, auth.ScopeGangs} {
 		record, secret := auth.New(auth.Token{Role: auth.Tenant, Tenant: "acme", Scope: scope}, [auth.RandomBytes]byte{byte(100 + i)})

@@ -218,6 +218,13 @@ func (s *fakeVideos) Usage(_ context.Context, tenant string) (video.UsageReport,
 	}, nil
 }
 
+func (s *fakeVideos) UsageSince(_ context.Context, firstDay string) ([]video.Usage, error) {
+	if firstDay > "2026-03-01" {
+		return nil, nil
+	}
+	return []video.Usage{{Tenant: "acme", Videos: 3, Cost: 120_000}, {Tenant: "other", Videos: 1, Cost: 1_000_000}}, nil
+}
+
 func (s *fakeVideos) CheckURL(url string) error {
 	if url != hookURL {
 		return errors.New("nothing is sent there")

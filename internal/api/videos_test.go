@@ -502,3 +502,14 @@ func TestWebhooks_CreateRotateResendAndDelete(t *testing.T) {
 		t.Errorf("delete = %s, remaining endpoints %v; want 200 and none", response.Status, s.endpoints)
 	}
 }
+
+func TestVideoCharges_SumAllTenantsForAnOperator(t *testing.T) {
+	s := newVideoAgent(t)
+	const total = `"total":{"videos":4,"not_succeeded":0,"cost":{"amount":"1.12","currency":"USD"}}`
+	if _, body := s.call(t, s.operator, "GET", "/v1/usage/videos?from=2026-03", ""); !strings.Contains(body, total) || !strings.Contains(body, `"other"`) {
+		t.Errorf("got %s, want both tenants and %s", body, total)
+	}
+	if _, body := s.call(t, s.operator, "GET", "/v1/usage/videos?from=2026-03-02", ""); !strings.Contains(body, `"tenants":[]`) {
+		t.Errorf("a later range has %s", body)
+	}
+}

@@ -55,7 +55,7 @@ func TestVideoRoutes_AnotherTenantsObjectsAreNotFound(t *testing.T) {
 	if v, err := s.Video(t.Context(), s.theirVideo); tried != 9 || err != nil || v.Target != "" || len(s.endpoints) != 2 {
 		t.Errorf("tried %d routes, want 9; the video %+v (%v) and the endpoints %v must be unchanged", tried, v, err, s.endpoints)
 	}
-	for _, path := range []string{"/v1/videos", "/v1/webhooks", "/v1/webhooks/deliveries", "/v1/usage", "/v1/webhooks/secret"} {
+	for _, path := range []string{"/v1/videos", "/v1/webhooks", "/v1/webhooks/deliveries", "/v1/usage", "/v1/usage/videos", "/v1/webhooks/secret"} {
 		if status, body := s.call(t, s.acme, "GET", path, ""); status != 200 || strings.Contains(body, string(s.theirVideo)) || strings.Contains(body, "other") || strings.Contains(body, "theirs") {
 			t.Errorf("%s lists %s, want nothing of the other tenant", path, body)
 		}

@@ -59,6 +59,12 @@ var omitted = map[string]string{
 
 	"gang.Spec.DeadlineMillis": "a property of the video",
 
+	"gang.Times.Restoring":    "only usage reports need it",
+	"gang.Times.Restored":     "only usage reports need it",
+	"gang.Times.ReleasedGPUs": "only usage reports need it",
+	"gang.Times.Released":     "only usage reports need it",
+	"gang.Attempt.Restored":   "only usage reports need it",
+
 	"gang.Overrides.SecretEnv": "only the names are served",
 
 	"gang.Record.Redacted":        "only the log reader needs it",

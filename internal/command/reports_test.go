@@ -28,16 +28,27 @@ func (testReports) StoredBytes(context.Context) (map[string]int64, error) {
 }
 
 func (testReports) Usage(_ context.Context, q ganginfo.UsageQuery) (ganginfo.UsageReport, error) {
+	now := commandtest.Epoch
 	l := ledger.New(new(writeset.Set), time.Hour)
 	l.Restore([]*gang.Account{{Tenant: "acme", GPUMillis: 90_000_000}}, nil)
-	use := ledger.Use{UsageKey: gang.UsageKey{Tenant: "acme", Tier: "production", Model: "wan"}, GPUs: 8, From: commandtest.Epoch.AddDate(0, 0, -14), Until: commandtest.Epoch, GPUHourPrice: 2.5}
-	l.Charge(use)
-	use.Tenant = formulaTenant
-	use.Model = "1e5"
-	use.From = commandtest.Epoch.Add(-time.Minute)
-	use.GPUHourPrice = 0
-	l.Charge(use)
-	return l.Snapshot([]ledger.Use{use}).Report(q)
+	use := func(key gang.UsageKey, from, until time.Time) ledger.Use {
+		work := gang.Work{From: gang.Millis(from.Add(30 * time.Minute)), Until: gang.Millis(until)}
+		return ledger.Use{UsageKey: key, GPUs: 8, From: from, Until: until, Work: work, WorkKnown: true, GPUHourPrice: 2.5}
+	}
+	upgrade := now.AddDate(0, 0, -9)
+	key := gang.UsageKey{Tenant: "acme", Tier: "production", Model: "wan"}
+	beforeUpgrade := use(key, now.AddDate(0, 0, -14), upgrade)
+	beforeUpgrade.WorkKnown = false
+	l.Charge(beforeUpgrade)
+	l.SampleCapacity(upgrade, ledger.GPUCount{GPUs: 24, Unavailable: 1}, func() []ledger.Use { return nil })
+
+	key.Submitter = "ci"
+	key.User = "ada@laptop"
+	l.Charge(use(key, upgrade, now))
+	l.RecordLoss(key, gang.Loss{GPUs: 8, Work: gang.Work{From: gang.Millis(now.Add(-6 * time.Hour)), Until: gang.Millis(now)}})
+	running := use(gang.UsageKey{Tenant: formulaTenant, Tier: "production", Model: "1e5", User: "=bo@desk"}, now.Add(-48*time.Hour), now)
+	running.GPUHourPrice = 0
+	return l.Snapshot(now, []ledger.Use{running}).Report(q)
 }
 
 func (testReports) Finished(context.Context) ([]ganginfo.Status, error) { return testGangs()[3:], nil }
@@ -67,6 +78,12 @@ func TestUsage(t *testing.T) {
 	compareSession(t, "usage", session{address: startAgent(t, &fakeScheduler{})},
 		"usage", "usage -csv", "usage -json -by none -period all -tier production", "usage -from 2026-03-13 -to 2026-03-13 -period day -by tenant",
 		"usage -to 2026-01", "usage -from 03/04/2026", "usage -from 2026-04 -to 2026-03", "usage -by node", "usage -trace")
+}
+
+func TestUsage_Since(t *testing.T) {
+	compareSession(t, "usage-since", session{address: startAgent(t, &fakeScheduler{})},
+		"usage -since 7d", "usage -since 1w -by submitter", "usage -since 12h -period day -by none", "usage -since 2026-03-01 -tenant acme",
+		"usage -since 7d -by submitter -csv", "usage -since 7d -json", "usage -since 7d -from 2026-03", "usage -since yesterday")
 }
 
 func TestTrace_ReadsTheUsageExport(t *testing.T) {

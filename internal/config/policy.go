@@ -154,7 +154,7 @@ var allowlist = decode.Then(decode.Texts, func(names []string) (policy.Allowlist
 func (r *agentReader) budget(into *policy.Budget) blockSchema {
 	const least, most = 1e-6, math.MaxInt32
 	return blockSchema{kind: "budget",
-		doc: "Limits the GPU time that [`gangd usage`](../operate/security.md#usage) reports, including videos and running attempts. " +
+		doc: "Limits the GPU time that [`gangd usage`](../operate/monitoring.md#usage) reports, including videos and running attempts. " +
 			"When it is used up, new gangs and videos are refused, and queued gangs wait with the code `budget`. The budget in " +
 			"`tenant_defaults` applies to each tenant separately. A tenant's own block replaces it entirely, so an empty block " +
 			"lifts it.",

@@ -27,7 +27,7 @@ func (w *world) retainedSizes() map[string]int {
 	_, engine := w.core.Engine()
 	maps.Copy(out, sizes(w.core))
 	maps.Copy(out, sizes(engine))
-	usageHistory := regexp.MustCompile(`^records of (charges|ledger)$|^ledger\.history|^writeset.*(Month|Account)\]`) // usage history is kept for 13 months
+	usageHistory := regexp.MustCompile(`^records of (charges|ledger|capacity)$|^ledger\.history|^writeset.*(Month|Account|Capacity)\]`) // usage history is kept for 13 months
 	maps.DeleteFunc(out, func(what string, _ int) bool { return usageHistory.MatchString(what) })
 	return out
 }

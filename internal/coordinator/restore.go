@@ -28,6 +28,7 @@ func (c *Core) restore(in msg.Restored) {
 	c.tokens.Restore(in.Tokens)
 	c.userIDs.Restore(in.UserIDs)
 	c.ledger.Restore(in.Accounts, in.Months)
+	c.ledger.RestoreCapacity(in.Capacity, c.step.Now(), unchargedGPUs(in.Lanes))
 	c.estimator.Restore(in.Timings)
 	c.outcomes.Restore(in.Outcomes)
 	// If two lanes claim the same GPU, the lane that took it later holds it.
@@ -49,6 +50,16 @@ func (c *Core) restore(in msg.Restored) {
 	}
 	c.restoreIdle()
 	c.budgets.enforce() // know the exhausted budgets before the first submission arrives
+}
+
+// unchargedGPUs counts the GPUs that gangs held when the previous term ended.
+func unchargedGPUs(records []*gang.Lane) (gpus int) {
+	for _, l := range records {
+		if l.Uncharged() {
+			gpus += len(l.GPUs)
+		}
+	}
+	return gpus
 }
 
 func (c *Core) restoreGang(rec *gang.Record, spec *gang.Spec) {

@@ -274,6 +274,9 @@ func (st *stopper) settle(g *gangs.Gang) {
 func (st *stopper) end(g *gangs.Gang, outcome gang.State, why string) {
 	if g.State().Placed() {
 		st.probes.RecordAttemptOutcome(g)
+		if outcome == gang.Failed {
+			st.stats.RecordLosses(g)
+		}
 	}
 	if st.gangs.End(g, outcome, why) {
 		st.checkpoints.HandleGangEnd(g)
@@ -293,7 +296,7 @@ func (st *stopper) endQueued(g *gangs.Gang, outcome gang.State, why string) {
 
 // requeue returns a gang to its old position in the queue.
 func (st *stopper) requeue(g *gangs.Gang) {
-	st.stats.RecordRequeue(g)
+	st.stats.RecordLosses(g)
 	st.probes.RecordAttemptOutcome(g)
 	st.checkpoints.HandleRequeue(g)
 	st.queue.Requeue(g)

@@ -86,7 +86,7 @@ func (c *Core) createComponents() {
 	c.reclaims = autoscale.NewReclaims(c.step, c.gangs, c.nodes, c.pools)
 	c.maintenance = maintenance.New(c.step, c.engine, c.nodes)
 	c.blockedJobs = blockedjobs.New(c.step, c.engine, &c.lanes.Index, c.templateNodes)
-	c.stats = stats.New(c.step, c.engine, &c.gangs.Index, &c.lanes.Index)
+	c.stats = stats.New(c.step, c.engine, &c.gangs.Index, c.lanes)
 	c.retention = retention.New(c.step, c.engine, c.gangs, &c.lanes.Index, c.checkpoints, c.nodes, c.ledger, c.health, c.estimator,
 		cfg.MaxFinished, cfg.Retention, func(id gang.ID) *ganginfo.Status { return c.reader.Gang(id) })
 }

@@ -21,6 +21,8 @@ type Attempt struct {
 	Decided int64 `json:"decided"`
 	// Started is when all members had been ordered to run, or 0 if that never happened.
 	Started int64 `json:"started,omitempty"`
+	// Restored is when a runner that resumed a checkpoint completed its first step, or Ended if it completed none.
+	Restored int64 `json:"restored,omitempty"`
 	// Ended is when the attempt was ordered to stop. Its processes may have exited a little later.
 	Ended int64 `json:"ended"`
 	// Why is the reason for which the attempt ended. It is empty if all members succeeded.

@@ -70,6 +70,9 @@ type Lane struct {
 	Why   string `json:"why,omitempty"`
 }
 
+// Uncharged reports whether a tenant has yet to be charged for the lane's GPUs.
+func (l *Lane) Uncharged() bool { return l.Held > 0 && !l.Charged }
+
 // LaneKey returns the Consul key of a lane's record.
 func LaneKey(node string, id LaneID) string { return "lanes/" + node + "/" + string(id) }
 

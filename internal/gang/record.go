@@ -44,6 +44,12 @@ type Times struct {
 	// Resumed is when the attempt's last pause ended. PausedMillis is the total duration of its pauses.
 	Resumed      int64 `json:"resumed,omitempty"`
 	PausedMillis int64 `json:"paused_ms,omitempty"`
+	// Restoring is set from the start of a runner that resumes a checkpoint until its first step, which is at Restored.
+	Restoring bool  `json:"restoring,omitempty"`
+	Restored  int64 `json:"restored,omitempty"`
+	// ReleasedGPUs counts the GPUs of the members that have left while the others still ran. The first left at Released.
+	ReleasedGPUs int   `json:"released_gpus,omitempty"`
+	Released     int64 `json:"released,omitempty"`
 }
 
 // Record is the mutable state of a gang, stored in Consul under gangs/<id>. The specification is stored separately.

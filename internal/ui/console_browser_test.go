@@ -75,7 +75,7 @@ func consoleResponses() map[string]any {
 		"/v1/gangs/" + queuedGang + "/explain":   client.Explanation{Gang: client.Gang{ID: queuedGang, State: client.Queued, Tenant: "film", Spec: &client.Spec{Video: queuedVideo}}},
 		"/v1/console/gangs":                      json.RawMessage(`{"gangs": [], "page": 1, "page_size": 50, "total": 0}`),
 		"/v1/console/gangs?search=" + queuedGang: json.RawMessage(`{"gangs": [{"id": "` + queuedGang + `", "state": "queued", "gpus": 8}], "page": 1, "page_size": 50, "total": 1}`),
-		"/v1/usage/gpu":                          json.RawMessage(`{"rows": [], "total": {"gpu_ms": 0, "cost": 0}}`),
+		"/v1/usage/gpu":                          client.GPUUsage{Rows: []client.GPUUsageRow{}},
 		"/v1/gangs/gang-76/explain": client.Explanation{Gang: client.Gang{
 			ID: "gang-76", State: client.Failed, Tenant: "film", PartialAttempts: []int{2, 1}, OutputWarning: "attempt 3 used a node with an older driver",
 		}},

@@ -118,6 +118,22 @@ func (m *StateMachine) UsageOf(name string) ([]Usage, Limits) {
 	return out, t.limits
 }
 
+// UsageSince returns each tenant's total usage from a UTC date on, sorted by tenant. Day is empty in the results.
+func (m *StateMachine) UsageSince(firstDay string) (totals []Usage) {
+	for _, name := range slices.Sorted(maps.Keys(m.tenants)) {
+		total := Usage{Tenant: name}
+		for day, u := range m.tenants[name].days {
+			if day >= firstDay {
+				total.Add(u.Usage)
+			}
+		}
+		if total.Videos+total.Unsuccessful > 0 {
+			totals = append(totals, total)
+		}
+	}
+	return totals
+}
+
 // Webhooks returns a tenant's registered endpoints, without their secrets, and its deliveries, newest first. An empty
 // name selects all tenants.
 func (m *StateMachine) Webhooks(name string) ([]Endpoint, []Delivery) {

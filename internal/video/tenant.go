@@ -41,6 +41,14 @@ type Usage struct {
 	Cost      Money `json:"cost"`
 }
 
+// Add adds the counts and amounts of other to u.
+func (u *Usage) Add(other Usage) {
+	u.Videos += other.Videos
+	u.Unsuccessful += other.Unsuccessful
+	u.GPUMillis += other.GPUMillis
+	u.Cost += other.Cost
+}
+
 func usageKey(tenant, day string) string { return UsagePrefix + tenant + "/" + day }
 
 // DayOf returns the UTC date of t, in the format of Usage.Day.

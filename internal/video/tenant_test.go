@@ -64,6 +64,10 @@ func TestPrune_RemovesOldRecordsAndIdleTenants(t *testing.T) {
 	w.register(allEventsURL)
 	id := w.mustCreate(request("a", "1", nil))
 	w.settle()
+	days, _ := w.machine.UsageOf("a")
+	if totals := w.machine.UsageSince(days[0].Day); len(totals) != 1 || totals[0].Videos != 1 || totals[0].Cost != days[0].Cost || w.machine.UsageSince("9999-01-01") != nil {
+		t.Errorf("the totals are %+v, want those of %+v", totals, days)
+	}
 	w.delete(id)
 	w.settle()
 	w.tick(usageRetention + 24*time.Hour)

@@ -53,6 +53,8 @@ type Service interface {
 	// Currency returns the currency of all amounts, such as "USD".
 	Currency() string
 	Usage(ctx context.Context, tenant string) (video.UsageReport, error)
+	// UsageSince returns each tenant's total usage from a UTC date on.
+	UsageSince(ctx context.Context, firstDay string) ([]video.Usage, error)
 
 	// CheckURL returns an error if a request's webhook_url is not allowed. SecretOf returns the secret that signs the
 	// events sent to such URLs.

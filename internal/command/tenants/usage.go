@@ -1,11 +1,11 @@
 package tenants
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -15,8 +15,8 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/display"
 	"github.com/gangd/gangd/internal/command/internal/exit"
 	"github.com/gangd/gangd/internal/command/internal/terminal"
-	"github.com/gangd/gangd/internal/command/internal/view"
 	"github.com/gangd/gangd/internal/safetext"
+	"github.com/gangd/gangd/internal/timespan"
 )
 
 // storageTimeout keeps an outage of the blob store from delaying the report for long.
@@ -27,7 +27,9 @@ type UsageCommand struct {
 	asJSON          bool
 	asCSV           bool
 	withUtilization bool
+	withSplit       bool
 	asTrace         bool
+	since           time.Time
 	query           client.GPUUsageQuery
 }
 
@@ -35,19 +37,24 @@ type UsageCommand struct {
 func (*UsageCommand) Describe() cmdline.Description {
 	return cmdline.Description{
 		Name:     "usage",
-		Synopsis: "Report GPU-hours, cost and stored data",
-		Text: "Reports the GPU time charged to tenants. Each member is charged when it releases its\n" +
-			"GPUs, to the days on which it held them. Cost uses the hourly_price of capacity pools.\n" +
-			"Utilization is the mean over the share of that time that was measured.\n\n" +
+		Synopsis: "Report who used the GPUs, and how much was wasted",
+		Text: "Reports the GPU time that gangs have held, including running ones, by UTC day:\n\n" +
+			"  gangd usage -since 7d\n" +
+			"  gangd usage -since 7d -by submitter\n\n" +
+			"That time is useful, loading (also restoring or stopping) or lost (run after the last\n" +
+			"checkpoint of an attempt that was requeued or failed). Without a filter, the rows for\n" +
+			"idle and unavailable GPUs complete the total to the cluster's capacity. Cost uses the\n" +
+			"hourly_price of pools. Utilization is the mean over the measured share of the time.\n\n" +
 			"It also shows what each tenant's finished gangs keep in the blob store now, except\n" +
-			"with -csv, -trace, -organization, -tier or -model.\n\n" +
+			"with -since, -csv, -trace, -organization, -tier or -model.\n\n" +
 			"A tenant token sees its own usage. With -by organization it sees its organization's\n" +
-			"totals, but not by tier or model.",
+			"totals, without any detail.",
 	}
 }
 
 // Flags declares the command's options.
-func (cmd *UsageCommand) Flags(_ *terminal.Terminal, flags *flag.FlagSet) {
+func (cmd *UsageCommand) Flags(t *terminal.Terminal, flags *flag.FlagSet) {
+	timespan.PastVar(flags, &cmd.since, "since", t.Now, "Start with the UTC day of `TIME`: an age such as 7d or 2w, or a date. The defaults\nare then -period all, -by tenant and -split.")
 	cmdline.SingleValueVar(flags, &cmd.query.From, "from", "Start with this UTC `DATE` or month, such as 2026-03-14 or 2026-03.")
 	cmdline.SingleValueVar(flags, &cmd.query.To, "to", "End with this `DATE` or month, inclusive.")
 	cmdline.SingleValueVar(flags, &cmd.query.Organization, "organization", "Report only the tenants of `ORGANIZATION`.")
@@ -55,10 +62,11 @@ func (cmd *UsageCommand) Flags(_ *terminal.Terminal, flags *flag.FlagSet) {
 	cmdline.SingleValueVar(flags, &cmd.query.Tier, "tier", "Report only `TIER`.")
 	cmdline.SingleValueVar(flags, &cmd.query.Model, "model", "Report only `MODEL`, without a version.")
 	cmdline.SingleValueVar(flags, &cmd.query.Period, "period", "Sum by `day|week|month|all`. Weeks are ISO weeks. Default: month.")
-	cmdline.SingleValueVar(flags, &cmd.query.By, "by", "Group by a comma-separated list of `organization|tenant|tier|model|none`. Default: tenant,tier,model.")
+	cmdline.SingleValueVar(flags, &cmd.query.By, "by", "Group by a comma-separated list of `organization|tenant|submitter|tier|model|none`.\nDefault: tenant,tier,model.")
 	flags.BoolVar(&cmd.asJSON, "json", false, "Print the API response as JSON.")
 	flags.BoolVar(&cmd.asCSV, "csv", false, "Print CSV, without a total row. An apostrophe precedes a name that a spreadsheet\nwould take for a formula, number or date.")
 	flags.BoolVar(&cmd.withUtilization, "utilization", false, "With -csv, add the columns utilization_percent and measured_gpu_ms.")
+	flags.BoolVar(&cmd.withSplit, "split", false, "With -csv, add the columns useful_ms, loading_ms, lost_ms, unknown_ms, idle_ms and\nunavailable_ms. Only an extra row for each period has the last two.")
 	flags.BoolVar(&cmd.asTrace, "trace", false, "Print the gangs that finished on these days, as CSV for gangd trace. It has no\ndependencies, topology or elastic sizes. The export fails after an hour.")
 }
 
@@ -69,6 +77,8 @@ func (cmd *UsageCommand) Check(args []string) error {
 		return fmt.Errorf("unexpected argument %q", args[0])
 	case cmd.asJSON && (cmd.asCSV || cmd.asTrace), cmd.asCSV && cmd.asTrace:
 		return errors.New("use only one of -json, -csv and -trace")
+	case !cmd.since.IsZero() && cmd.query.From != "":
+		return errors.New("use only one of -since and -from")
 	case cmd.asTrace && cmd.query.Period+cmd.query.By != "":
 		return errors.New("-trace cannot be combined with -period or -by")
 	}
@@ -77,24 +87,37 @@ func (cmd *UsageCommand) Check(args []string) error {
 
 // Run executes the command, and returns its exit code.
 func (cmd *UsageCommand) Run(ctx context.Context, t *terminal.Terminal, c *client.Client, _ []string) int {
+	if !cmd.since.IsZero() {
+		cmd.query.From = cmd.since.UTC().Format(time.DateOnly)
+	}
 	if cmd.asTrace {
 		return exportTrace(ctx, t, c, cmd.query)
+	}
+	if !cmd.since.IsZero() {
+		cmd.query.Period = cmp.Or(cmd.query.Period, "all")
+		cmd.query.By = cmp.Or(cmd.query.By, "tenant")
+		cmd.withSplit = true
 	}
 	report, err := c.GPUUsage(ctx, cmd.query)
 	switch {
 	case err != nil:
 		return cmdline.FailQuery(ctx, t, err)
 	case cmd.asJSON:
-		return t.PrintJSON(usageReport{report, storedBytes(ctx, t, c, cmd.query)})
+		return t.PrintJSON(usageReport{report, cmd.storedBytes(ctx, t, c)})
 	}
-	defer printExcluded(t, report)
+	defer printOmissions(t, report)
 	if cmd.asCSV {
-		return printUsageCSV(ctx, t, report, cmd.query.Organization != "" || strings.Contains(cmd.query.By, "organization"), cmd.withUtilization)
+		if !cmd.since.IsZero() {
+			fmt.Fprintf(t.Err, "Covers %s.\n", coveredRange(report))
+		}
+		return printUsageCSV(ctx, t, report, cmd.csvColumns())
 	}
-	fmt.Fprintln(t.Out, usageTable(report))
-	t.Section("Stored data", storageTable(storedBytes(ctx, t, c, cmd.query)))
+	printUsageTable(t, report, cmd.groupsBy("submitter"))
+	t.Section("Stored data", storageTable(cmd.storedBytes(ctx, t, c)))
 	return exit.OK
 }
+
+func (cmd *UsageCommand) groupsBy(column string) bool { return strings.Contains(cmd.query.By, column) }
 
 // usageReport is the JSON output of the command.
 type usageReport struct {
@@ -104,8 +127,9 @@ type usageReport struct {
 
 // storedBytes returns each tenant's stored data. A failure is only a warning, because GPU usage does not depend on the
 // blob store.
-func storedBytes(ctx context.Context, t *terminal.Terminal, c *client.Client, q client.GPUUsageQuery) []client.StoredBytes {
-	if q.Organization != "" || q.Tier != "" || q.Model != "" {
+func (cmd *UsageCommand) storedBytes(ctx context.Context, t *terminal.Terminal, c *client.Client) []client.StoredBytes {
+	q := cmd.query
+	if !cmd.since.IsZero() || q.Organization != "" || q.Tier != "" || q.Model != "" {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, storageTimeout)
@@ -128,38 +152,8 @@ func storageTable(stored []client.StoredBytes) string {
 	return display.Table(rows)
 }
 
-func usageTable(report client.GPUUsage) string {
-	if len(report.Rows) == 0 {
-		return "No usage"
-	}
-	total := report.Total
-	total.Period = "total"
-	hoursWidth := max(len("GPU-hours"), len(fixedPoint(total.GPUHours, 3)))
-	costWidth := len(fixedPoint(total.Cost, 2))
-	rows := [][]string{{"Period", "Organization", "Tenant", "Tier", "Model", "GPU-hours", fmt.Sprintf("%*s", costWidth, "Cost"), "Utilization", "Measured"}}
-	for _, r := range append(slices.Clip(report.Rows), total) {
-		cost := ""
-		if r.Cost != 0 {
-			cost = fmt.Sprintf("%*.2f", costWidth, r.Cost)
-		}
-		rows = append(rows, []string{r.Period, r.Organization, r.Tenant, r.Tier, r.Model, fmt.Sprintf("%*.3f", hoursWidth, r.GPUHours), cost,
-			view.MeanText(r.Utilization), measuredText(r)})
-	}
-	return display.Table(rows)
-}
-
-// measuredText returns the share of a row's GPU time that its utilization is based on.
-func measuredText(r client.GPUUsageRow) string {
-	if r.Utilization == nil {
-		return ""
-	}
-	return fmt.Sprintf("%.0f%%", 100*min(1, float64(r.Utilization.MeasuredMillis)/float64(max(1, r.GPUMillis))))
-}
-
-func printExcluded(t *terminal.Terminal, report client.GPUUsage) {
-	if ms := report.UnchargedGPUMillis; ms > 0 {
-		fmt.Fprintf(t.Err, "Not included: %s of attempts that are still running.\n", display.GPUTime(ms))
-	}
+// printOmissions says what the report leaves out.
+func printOmissions(t *terminal.Terminal, report client.GPUUsage) {
 	if ms := report.OmittedGPUMillis; ms > 0 {
 		fmt.Fprintf(t.Err, "Not included: %s with no recorded date, tier or model.\n", display.GPUTime(ms))
 	}
@@ -167,33 +161,6 @@ func printExcluded(t *terminal.Terminal, report client.GPUUsage) {
 
 func fixedPoint(x float64, decimals int) safetext.Value {
 	return safetext.Value(strconv.FormatFloat(x, 'f', decimals, 64))
-}
-
-// printUsageCSV prints the report as CSV. It adds the organization and utilization columns only on request, because
-// programs rely on the other columns.
-func printUsageCSV(ctx context.Context, t *terminal.Terminal, report client.GPUUsage, withOrganization, withUtilization bool) int {
-	header := []string{"period", "tenant", "tier", "model", "gpu_hours", "cost", "gpu_ms"}
-	if withOrganization {
-		header = append(header, "organization")
-	}
-	columns := len(header)
-	if withUtilization {
-		header = append(header, "utilization_percent", "measured_gpu_ms")
-	}
-	w := safetext.NewCSVWriter(t.Out, header...)
-	for _, r := range report.Rows {
-		row := []safetext.Cell{safetext.Value(r.Period), safetext.Text(r.Tenant), safetext.Text(r.Tier), safetext.Text(r.Model),
-			fixedPoint(r.GPUHours, 6), fixedPoint(r.Cost, 6), safetext.Value(fmt.Sprint(r.GPUMillis)), safetext.Text(r.Organization)}
-		mean, measured := safetext.Value(""), safetext.Value("0")
-		if u := r.Utilization; u != nil {
-			mean = fixedPoint(u.Percent, 1)
-			measured = safetext.Value(fmt.Sprint(u.MeasuredMillis))
-		}
-		if w.Write(append(row[:columns], mean, measured)[:len(header)]...) != nil {
-			break
-		}
-	}
-	return flushCSV(ctx, t, w)
 }
 
 func flushCSV(ctx context.Context, t *terminal.Terminal, w *safetext.CSVWriter) int {

@@ -71,8 +71,17 @@ func (g *Gang) endedAt(now time.Time) int64 {
 	return max(gang.Millis(now), g.rec.Accepted, g.rec.Times.Decided, g.rec.Times.Started)
 }
 
-// Restoring reports whether a resumed attempt has yet to report a step.
-func (g *Gang) Restoring() bool { return g.resumed != nil && !g.ordinary && g.fastestStep == 0 }
+// Work returns the interval in which an attempt advances the gang, or false if that is no longer known.
+func (g *Gang) Work(attempt int) (gang.Work, bool) { return g.rec.Work(attempt) }
+
+// Working reports whether a lane's GPUs advance the gang now. Otherwise the lane is loading, restoring or stopping.
+func (g *Gang) Working(l *lanes.Lane) bool {
+	work, _ := g.Work(l.Attempt())
+	return work.Ongoing()
+}
+
+// Losses returns the work of the ended attempt that no checkpoint has.
+func (g *Gang) Losses() []gang.Loss { return g.rec.Losses() }
 
 // Launch begins the attempt that the engine decided on, and reports whether the transition is valid.
 // laneFor supplies the lane of each member.
@@ -143,7 +152,9 @@ func (t *Table) Start(g *Gang) bool {
 	if !t.move(g, gang.Running) {
 		return false
 	}
-	t.edit(g).Times.Started = gang.Millis(t.step.Now())
+	times := &t.edit(g).Times
+	times.Started = gang.Millis(t.step.Now())
+	times.Restoring = g.resumed != nil && !g.ordinary && g.fastestStep == 0
 	g.runBegan = t.step.Now()
 	return true
 }
@@ -204,6 +215,10 @@ func (t *Table) RecordAttempt(g *Gang, why string, culprit *lanes.Lane) {
 		a.For = savedUntil.For
 		a.Mode = savedUntil.Mode
 		a.Noticed = savedUntil.Noticed
+	}
+	a.Restored = g.rec.Times.Restored
+	if g.rec.Times.Restoring {
+		a.Restored = a.Ended
 	}
 	savedUntil := a.Decided
 	if s := g.rec.NewestCheckpoint(); s != nil {

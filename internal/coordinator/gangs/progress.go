@@ -87,6 +87,11 @@ func (t *Table) RecordFastestStep(g *Gang, done int, work time.Duration) {
 	if done <= g.fastestStep {
 		return
 	}
+	if g.rec.Times.Restoring {
+		times := &t.edit(g).Times // stored now, or a new leader would count all the time since the start as loading
+		times.Restoring = false
+		times.Restored = gang.Millis(t.step.Now())
+	}
 	stepTime := work
 	if !g.steppedAt.IsZero() {
 		stepTime = max(work, t.step.Now().Sub(g.steppedAt)/time.Duration(done-g.fastestStep))

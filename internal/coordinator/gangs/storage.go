@@ -1,6 +1,9 @@
 package gangs
 
 import (
+	"cmp"
+
+	"github.com/gangd/gangd/internal/coordinator/lanes"
 	"github.com/gangd/gangd/internal/coordinator/recovery"
 	"github.com/gangd/gangd/internal/coordinator/writeset"
 	"github.com/gangd/gangd/internal/gang"
@@ -106,12 +109,24 @@ func (t *Table) ChargeBytes(id gang.ID) int {
 	return 0
 }
 
-// Charge implements lanes.Gangs.
-func (t *Table) Charge(id gang.ID, gpuMillis int64, u gang.Utilization) {
+// BindCharge implements lanes.Gangs.
+func (t *Table) BindCharge(id gang.ID) {
 	if g := t.Get(id); g != nil {
 		t.step.Writes().Bind((*storedGang)(g), g.maxRecordBytes())
-		r := t.edit(g)
-		r.GPUMillis += gpuMillis
-		r.Utilization = r.Utilization.Plus(u)
+	}
+}
+
+// Charge implements lanes.Gangs.
+func (t *Table) Charge(l *lanes.Lane, gpuMillis int64) {
+	g := t.Get(l.Gang())
+	if g == nil {
+		return
+	}
+	r := t.edit(g)
+	r.GPUMillis += gpuMillis
+	r.Utilization = r.Utilization.Plus(l.Utilization())
+	if g.Working(l) {
+		r.Times.ReleasedGPUs += len(l.GPUs())
+		r.Times.Released = cmp.Or(r.Times.Released, gang.Millis(t.step.Now()))
 	}
 }

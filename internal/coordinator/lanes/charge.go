@@ -15,19 +15,36 @@ const chargeBytes = 2 << 10
 // tenant's account and the monthly usage records in one transaction. Otherwise a leader could die between two writes,
 // and its successor would charge the lane again.
 func (p *Pool) charge(l *Lane) {
-	if l.rec.Charged || l.rec.Held == 0 {
+	if !l.rec.Uncharged() {
 		return
 	}
 	use := p.currentUse(l)
-	p.step.ReserveRecords(3 + use.Months())
-	bytes := chargeBytes + use.Months()*ledger.MaxMonthBytes
-	if !p.step.Writes().CanBind(bytes + p.gangs.ChargeBytes(l.rec.Gang)) {
+	p.reserveCharge(l.rec.Gang, use.Months())
+	p.step.Writes().Bind((*storedLane)(l), chargeBytes)
+	p.edit(l).Charged = true
+	p.gangs.Charge(l, int64(use.GPUs)*max(0, p.step.Now().Sub(use.From).Milliseconds()))
+	p.ledger.Charge(use)
+}
+
+// RecordLosses adds the unsaved work of a gang's ended attempt to the ledger. The caller must then requeue or end the
+// gang, which is stored in the same transaction. A new leader therefore does not record the losses again.
+func (p *Pool) RecordLosses(g Gang, losses []gang.Loss) {
+	p.reserveCharge(g.Run().Gang, ledger.LossMonths(losses))
+	for _, loss := range losses {
+		p.ledger.RecordLoss(usageKey(g), loss)
+	}
+}
+
+// reserveCharge makes room in one transaction for a gang, a lane, an account and some monthly usage records, and adds
+// the gang to it.
+func (p *Pool) reserveCharge(id gang.ID, months int) {
+	p.step.ReserveRecords(3 + months)
+	monthBytes := months * ledger.MaxMonthBytes
+	if !p.step.Writes().CanBind(chargeBytes + monthBytes + p.gangs.ChargeBytes(id)) {
 		p.step.EndBatch()
 	}
-	p.step.Writes().Bind((*storedLane)(l), bytes)
-	p.edit(l).Charged = true
-	p.gangs.Charge(l.rec.Gang, int64(use.GPUs)*max(0, p.step.Now().Sub(use.From).Milliseconds()), use.Utilization)
-	p.ledger.Charge(use)
+	p.step.Writes().AddBoundBytes(monthBytes)
+	p.gangs.BindCharge(id)
 }
 
 // currentUse returns a lane's usage since its gang was placed.
@@ -36,9 +53,17 @@ func (p *Pool) currentUse(l *Lane) ledger.Use {
 	u.Tenant = l.rec.Tenant
 	u.Model = gang.ModelName(cmp.Or(l.rec.Model, l.rec.Template))
 	if g := p.gangs.Occupant(l.rec.Gang); g != nil {
-		u.Tier = g.Tier()
+		u.UsageKey = usageKey(g)
+		u.Work, u.WorkKnown = g.Work(l.rec.Attempt)
 	}
 	return u
+}
+
+func usageKey(g Gang) gang.UsageKey {
+	spec := g.Spec()
+	return gang.UsageKey{
+		Tenant: g.Tenant(), Tier: g.Tier(), Model: gang.ModelName(cmp.Or(spec.Model, g.Template())), Submitter: spec.Submitter, User: spec.User,
+	}
 }
 
 // HeldSince returns when the lane was assigned to its gang.
@@ -51,19 +76,28 @@ func (l *Lane) HeldSince() time.Time {
 
 // Usage returns a snapshot of the ledger, including uncharged lanes, which is safe to use outside the leader's loop.
 func (p *Pool) Usage() ledger.Snapshot {
-	uncharged := make([]ledger.Use, 0, p.Count())
-	for _, l := range p.All() {
-		if l.rec.Held > 0 && !l.rec.Charged {
-			uncharged = append(uncharged, p.currentUse(l))
-		}
-	}
 	organizations := make(map[string]string) // keyed by tenant
 	for _, t := range p.engine.Rules().Tenants {
 		if t.Organization != "" {
 			organizations[t.Name] = t.Organization
 		}
 	}
-	return p.ledger.Snapshot(uncharged).WithOrganizations(organizations)
+	return p.ledger.Snapshot(p.step.Now(), p.unchargedUse()).WithOrganizations(organizations)
+}
+
+// SampleCapacity records the cluster's current number of GPUs in the ledger.
+func (p *Pool) SampleCapacity(count ledger.GPUCount) {
+	p.ledger.SampleCapacity(p.step.Now(), count, p.unchargedUse)
+}
+
+func (p *Pool) unchargedUse() []ledger.Use {
+	uses := make([]ledger.Use, 0, p.Count())
+	for _, l := range p.All() {
+		if l.rec.Uncharged() {
+			uses = append(uses, p.currentUse(l))
+		}
+	}
+	return uses
 }
 
 // saveUtilizationAfter limits how much measured utilization a failover can lose. A lane's utilization is normally

@@ -32,6 +32,7 @@ type Gang interface {
 	Template() string
 	Spec() *gang.Spec
 	PreviousFailure() failure.Kind
+	Work(attempt int) (gang.Work, bool)
 }
 
 // Gangs is the part of the gang table that the pool uses.
@@ -42,10 +43,11 @@ type Gangs interface {
 	KeeperProtocol(gang.ID) int
 	// RecordLaneStage is called for each stage that a lane of the run reaches.
 	RecordLaneStage(msg.Run, Stage)
-	// Charge adds usage to a gang, in the transaction that is being built for the lane's charge. That transaction
-	// grows by at most ChargeBytes.
-	Charge(id gang.ID, gpuMillis int64, u gang.Utilization)
+	// BindCharge adds a gang to the transaction that is being built for a charge, which grows by at most ChargeBytes.
+	BindCharge(gang.ID)
 	ChargeBytes(gang.ID) int
+	// Charge adds a lane's usage to its gang.
+	Charge(l *Lane, gpuMillis int64)
 	// VersionDigest returns the digest of a model version that gangs have requested, or "".
 	VersionDigest(model string) string
 	VersionInUse(model string) bool

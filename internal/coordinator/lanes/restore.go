@@ -50,7 +50,7 @@ func (p *Pool) RestoreLedger() {
 	halfLife := p.engine.Rules().HalfLife
 	pastUsage := p.ledger.Decayed(p.step.Now())
 	for _, l := range p.All() {
-		if l.rec.Held > 0 && !l.rec.Charged {
+		if l.rec.Uncharged() {
 			pastUsage[l.rec.Tenant] += gang.Decayed(len(l.rec.GPUs), time.UnixMilli(l.rec.Held), p.step.Now(), halfLife)
 		}
 	}

@@ -1,30 +1,28 @@
 package ledger
 
 import (
-	"math"
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/writeset"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
-const (
-	// historyMonths is how many months are kept before the current one.
-	historyMonths = 12
-	// These constants limit the number of Month records, because model names are free text. Further models share the
-	// record of OtherModels once a tenant has maxTenantMonths records in one month, or all tenants have half of
-	// maxMonths. Beyond maxMonths records, a charge is added only to the account, and is reported as undated.
-	maxTenantMonths = 200
-	maxMonths       = 50_000
+// Other stands for all the submitters or models that have no record of their own. It is not a valid name of a token or
+// a model.
+const Other = "(other)"
 
-	// OtherModels groups all further models. It is not a valid model name.
-	OtherModels = "(other)"
+// Users and models are free text, so the number of Month records needs limits. Beyond submitterLimit, further
+// submitters share a record. Beyond modelLimit, further models do too. Beyond maxMonths records, a charge is added only
+// to the account, and is reported as undated.
+var (
+	submitterLimit = recordLimit{perTenantMonth: 1000, total: 50_000}
+	modelLimit     = recordLimit{perTenantMonth: 1200, total: 75_000}
 )
 
-func historyStart(now time.Time) time.Time {
-	year, month, _ := now.UTC().Date()
-	return time.Date(year, month-historyMonths, 1, 0, 0, 0, 0, time.UTC)
-}
+const maxMonths = 100_000
+
+type recordLimit struct{ perTenantMonth, total int }
 
 // history itemizes the accounts. Its records are committed in the same transaction as the accounts.
 type history struct {
@@ -35,45 +33,49 @@ type history struct {
 type tenantMonth struct{ tenant, month string }
 
 func newHistory(writes *writeset.Set) *history {
-	return &history{writeset.NewTable[*Month](writes, writeset.Account, monthKey), make(map[tenantMonth]int)}
+	keyIsID := func(id string) string { return id }
+	return &history{writeset.NewTable[*Month](writes, writeset.Account, keyIsID), make(map[tenantMonth]int)}
 }
 
 func (h *history) restore(months []*Month) {
 	for _, m := range months {
-		h.months.Load(monthID(m.Month, m.UsageKey), m)
+		h.months.Load(monthKey(m.Month, m.UsageKey), m)
 		h.counts[tenantMonth{m.Tenant, m.Month}]++
 	}
 }
 
-func (h *history) add(u Use) {
-	microsPerMilli := u.GPUHourPrice * 1e6 / float64(time.Hour.Milliseconds())
-	for date, millis := range u.days() {
-		if m, ok := h.recordFor(date.Format(monthLayout), u.UsageKey); ok {
-			m.GPUMillis[date.Day()-1] += millis
-			m.CostMicros[date.Day()-1] += int64(math.Round(float64(millis) * microsPerMilli))
-			m.MeasuredMillis[date.Day()-1] += u.prorate(u.Utilization.MeasuredMillis, millis)
-			m.BusyMillis[date.Day()-1] += u.prorate(u.Utilization.BusyMillis, millis)
-			h.months.Put(monthID(m.Month, m.UsageKey), &m)
-		}
+// add adds to the usage of one key on one day.
+func (h *history) add(key gang.UsageKey, date time.Time, usage ganginfo.UsageTotals) {
+	if m, ok := h.recordFor(date.Format(monthLayout), key); ok {
+		m.add(date.Day()-1, usage)
+		h.months.Put(monthKey(m.Month, m.UsageKey), &m)
 	}
 }
 
 // recordFor returns a copy of the Month to which a charge is added, which may be a new one. It returns false if the
 // history is full.
 func (h *history) recordFor(month string, key gang.UsageKey) (Month, bool) {
-	if m, ok := h.months.Get(monthID(month, key)); ok {
+	if m, ok := h.months.Get(monthKey(month, key)); ok {
 		return *m, true
 	}
 	owner := tenantMonth{key.Tenant, month}
-	if key.Model != OtherModels && (h.counts[owner] >= maxTenantMonths || h.months.Len() >= maxMonths/2) {
-		key.Model = OtherModels
+	switch {
+	case key.Submitter != Other && h.reached(submitterLimit, owner):
+		key.Submitter = Other
+		key.User = ""
 		return h.recordFor(month, key)
-	}
-	if h.months.Len() >= maxMonths {
+	case key.Model != Other && h.reached(modelLimit, owner):
+		key.Model = Other
+		return h.recordFor(month, key)
+	case h.months.Len() >= maxMonths:
 		return Month{}, false
 	}
 	h.counts[owner]++
 	return Month{Version: gang.SchemaVersion, Month: month, UsageKey: key}, true
+}
+
+func (h *history) reached(limit recordLimit, owner tenantMonth) bool {
+	return h.counts[owner] >= limit.perTenantMonth || h.months.Len() >= limit.total
 }
 
 // expire deletes old months, and all months of tenants that are gone.

@@ -1,4 +1,8 @@
-// Package ledger accounts for the GPU time that tenants have used.
+// Package ledger accounts for the cluster's GPU time: what tenants have used, how they spent it, and what was left.
+//
+// A lane is charged when it releases its GPUs, as work or loading. When an attempt is requeued or fails, its unsaved
+// work is also recorded as lost. The cluster's capacity is recorded separately. A report adds the lanes that are not
+// charged yet, and derives the idle time as the capacity that nothing else explains.
 package ledger
 
 import (
@@ -6,18 +10,25 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator/writeset"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // Ledger holds one account for each tenant that has been charged.
 type Ledger struct {
 	accounts *writeset.Table[gang.Account]
 	history  *history
+	capacity *capacity
 	halfLife time.Duration
 }
 
 // New returns an empty ledger whose past usage decays with the given half-life.
 func New(writes *writeset.Set, halfLife time.Duration) *Ledger {
-	return &Ledger{writeset.NewTable[gang.Account](writes, writeset.Account, gang.AccountKey), newHistory(writes), halfLife}
+	return &Ledger{
+		accounts: writeset.NewTable[gang.Account](writes, writeset.Account, gang.AccountKey),
+		history:  newHistory(writes),
+		capacity: newCapacity(writes),
+		halfLife: halfLife,
+	}
 }
 
 // SetHalfLife changes how fast past usage decays. Totals are not affected.
@@ -39,7 +50,16 @@ func (l *Ledger) Charge(u Use) {
 	}
 	a.Charge(u.GPUs, u.From, u.Until, l.halfLife)
 	l.accounts.Put(u.Tenant, a)
-	l.history.add(u)
+	for date, usage := range u.days() {
+		l.history.add(u.UsageKey, date, usage)
+	}
+}
+
+// RecordLoss records that work has to be repeated. It does not change what the tenant is charged.
+func (l *Ledger) RecordLoss(key gang.UsageKey, loss gang.Loss) {
+	for date, part := range (interval{loss.From, loss.Until}).days() {
+		l.history.add(key, date, ganginfo.UsageTotals{LostMillis: int64(loss.GPUs) * part.millis()})
+	}
 }
 
 // Decayed returns each tenant's decayed past usage, in GPUs.
@@ -71,4 +91,5 @@ func (l *Ledger) Expire(now time.Time, keep func(tenant string) bool) {
 		return !ok || unused(a)
 	})
 	l.accounts.DeleteFunc(unused)
+	l.capacity.expire(now)
 }

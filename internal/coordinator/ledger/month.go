@@ -4,97 +4,91 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"iter"
-	"math"
+	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 const (
-	// MonthPrefix starts the keys of Month records in Consul.
-	MonthPrefix = "charges/"
+	// MonthPrefix starts the Consul keys of Month records without a submitter, and SubmitterMonthPrefix those of the
+	// others. They differ because release 0.5 would report the others as damaged.
+	MonthPrefix          = "charges/"
+	SubmitterMonthPrefix = "charges-by/"
 	// MaxMonthBytes is an upper bound on the size of a stored Month with its key.
-	MaxMonthBytes = 3 << 10
-
-	monthLayout = "2006-01"
-	day         = 24 * time.Hour
+	MaxMonthBytes = 7 << 10
 )
 
-// Month itemizes the charges of one tenant, tier and model by UTC day. Snapshots share it, so
-// a charge replaces it with a copy.
+// byDay holds one amount for each day of a month.
+type byDay = [31]int64
+
+// Month itemizes the charges of one gang.UsageKey by UTC day. Its amounts are those of ganginfo.UsageTotals. Snapshots
+// share it, so a charge replaces it with a copy.
 type Month struct {
 	Version int    `json:"v"`
 	Month   string `json:"month"`
 	gang.UsageKey
-	GPUMillis  [31]int64 `json:"gpu_ms_by_day"`
-	CostMicros [31]int64 `json:"cost_by_day,omitzero"`
-	// MeasuredMillis and BusyMillis hold the fields of gang.Utilization for each day.
-	MeasuredMillis [31]int64 `json:"measured_by_day,omitzero"`
-	BusyMillis     [31]int64 `json:"busy_by_day,omitzero"`
+	GPUMillis      byDay `json:"gpu_ms_by_day"`
+	WorkMillis     byDay `json:"work_by_day,omitzero"`
+	LoadingMillis  byDay `json:"loading_by_day,omitzero"`
+	LostMillis     byDay `json:"lost_by_day,omitzero"`
+	CostMicros     byDay `json:"cost_by_day,omitzero"`
+	MeasuredMillis byDay `json:"measured_by_day,omitzero"`
+	BusyMillis     byDay `json:"busy_by_day,omitzero"`
 }
 
-// monthID returns the ID of a Month. It hashes the names, which may contain slashes.
-func monthID(month string, k gang.UsageKey) string {
-	sum := sha256.Sum256([]byte(k.Tenant + "|" + k.Tier + "|" + k.Model))
-	return fmt.Sprintf("%s/%x", month, sum[:12])
+// totals returns the usage of the day with index i.
+func (m *Month) totals(i int) ganginfo.UsageTotals {
+	return ganginfo.UsageTotals{
+		GPUMillis: m.GPUMillis[i], WorkMillis: m.WorkMillis[i], LoadingMillis: m.LoadingMillis[i], LostMillis: m.LostMillis[i],
+		CostMicros: m.CostMicros[i], Utilization: gang.Utilization{MeasuredMillis: m.MeasuredMillis[i], BusyMillis: m.BusyMillis[i]},
+	}
 }
 
-func monthKey(id string) string { return MonthPrefix + id }
+// add adds to the usage of the day with index i.
+func (m *Month) add(i int, t ganginfo.UsageTotals) {
+	m.GPUMillis[i] += t.GPUMillis
+	m.WorkMillis[i] += t.WorkMillis
+	m.LoadingMillis[i] += t.LoadingMillis
+	m.LostMillis[i] += t.LostMillis
+	m.CostMicros[i] += t.CostMicros
+	m.MeasuredMillis[i] += t.Utilization.MeasuredMillis
+	m.BusyMillis[i] += t.Utilization.BusyMillis
+}
+
+// monthKey returns the Consul key of a Month. It hashes the names, which may contain slashes.
+func monthKey(month string, k gang.UsageKey) string {
+	prefix := MonthPrefix
+	names := k.Tenant + "|" + k.Tier + "|" + k.Model
+	if k.Submitter != "" || k.User != "" {
+		prefix = SubmitterMonthPrefix
+		names += "|" + k.Submitter + "|" + k.User
+	}
+	sum := sha256.Sum256([]byte(names))
+	return fmt.Sprintf("%s%s/%x", prefix, month, sum[:12])
+}
 
 // DecodeMonth reads a stored Month.
 func DecodeMonth(key string, value []byte) (*Month, error) {
 	m := new(Month)
 	return m, gang.Decode(key, value, m, func(key string) error {
-		if key != monthKey(monthID(m.Month, m.UsageKey)) {
-			return errors.New("the record does not match its key")
+		if key != monthKey(m.Month, m.UsageKey) {
+			return errKeyMismatch
 		}
-		for i := range m.GPUMillis {
-			if min(m.GPUMillis[i], m.CostMicros[i], m.MeasuredMillis[i], m.BusyMillis[i]) < 0 {
-				return errors.New("usage must not be negative")
-			}
-		}
-		_, err := time.Parse(monthLayout, m.Month)
-		return err
+		return checkMonth(m.Month, &m.GPUMillis, &m.WorkMillis, &m.LoadingMillis, &m.LostMillis, &m.CostMicros, &m.MeasuredMillis, &m.BusyMillis)
 	})
 }
 
-// Use is an interval in which GPUs were held.
-type Use struct {
-	gang.UsageKey
-	GPUs        int
-	From, Until time.Time
-	// GPUHourPrice is 0 if the node has no price.
-	GPUHourPrice float64
-	// Utilization is divided among the days in proportion to their GPU time.
-	Utilization gang.Utilization
-}
+var errKeyMismatch = errors.New("the record does not match its key")
 
-// prorate returns the part of amount that falls on gpuMillis of the interval's GPU time.
-func (u Use) prorate(amount, gpuMillis int64) int64 {
-	totalMillis := max(1, int64(u.GPUs)*u.Until.Sub(u.From).Milliseconds())
-	return int64(math.Round(float64(max(0, amount)) * float64(gpuMillis) / float64(totalMillis)))
-}
-
-// days yields the GPU-milliseconds of each UTC day that the history retains. It takes the interval's length from the
-// monotonic clock, as the account does. The history and the account then agree even if the wall clock was set during
-// the interval.
-func (u Use) days() iter.Seq2[time.Time, int64] {
-	return func(yield func(time.Time, int64) bool) {
-		end := u.Until.UnixMilli()
-		for at := max(end-u.Until.Sub(u.From).Milliseconds(), historyStart(u.Until).UnixMilli()); at < end; {
-			midnight := time.UnixMilli(at).UTC().Truncate(day)
-			next := min(end, midnight.Add(day).UnixMilli())
-			if !yield(midnight, int64(u.GPUs)*(next-at)) {
-				return
-			}
-			at = next
+// checkMonth validates the name and the amounts of a monthly record.
+func checkMonth(month string, amounts ...*byDay) error {
+	for _, days := range amounts {
+		if slices.Min(days[:]) < 0 {
+			return errors.New("usage must not be negative")
 		}
 	}
-}
-
-// Months returns an upper bound on the number of Month records that charging u writes.
-func (u Use) Months() int {
-	const shortestMonth = 28 * day
-	return min(historyMonths+1, 2+int(max(0, u.Until.Sub(u.From))/shortestMonth))
+	_, err := time.Parse(monthLayout, month)
+	return err
 }

@@ -18,7 +18,7 @@ func TestReport_Organizations(t *testing.T) {
 		l.Charge(use)
 		running = append(running, use)
 	}
-	snapshot := l.Snapshot(running).WithOrganizations(map[string]string{"a": "o", "b": "o"})
+	snapshot := l.Snapshot(newYear, running).WithOrganizations(map[string]string{"a": "o", "b": "o"})
 	for want, q := range map[string]ganginfo.UsageQuery{
 		"/c 4, /d 8, o/ 3, +15": {ByOrganization: true},
 		"o/a 1, o/b 2, +3":      {ByTenant: true, Organization: "o"},
@@ -29,10 +29,12 @@ func TestReport_Organizations(t *testing.T) {
 	} {
 		report, err := snapshot.Report(q)
 		got := ""
+		var uncharged int64
 		for _, r := range report.Rows {
-			got += fmt.Sprintf("%s/%s %d, ", r.Organization, r.Tenant, r.GPUMillis)
+			got += fmt.Sprintf("%s/%s %d, ", r.Organization, r.Tenant, r.GPUMillis-r.UnchargedMillis)
+			uncharged += r.UnchargedMillis
 		}
-		got += fmt.Sprint("+", report.UnchargedMillis)
+		got += fmt.Sprint("+", uncharged)
 		if got != want || err != nil {
 			t.Errorf("got %q, %v; want %q", got, err, want)
 		}

@@ -2,9 +2,9 @@ package ledger
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -13,68 +13,94 @@ import (
 
 const maxReportRows = 100_000
 
-// Snapshot is a consistent view of the ledger that any goroutine may read.
-type Snapshot struct {
-	totals        map[string]int64
-	months        []*Month
-	uncharged     []Use
-	organizations map[string]string // keyed by tenant
-}
-
-// Snapshot returns a snapshot, which costs one pointer copy per record. uncharged is the use that is still in progress.
-func (l *Ledger) Snapshot(uncharged []Use) Snapshot {
-	return Snapshot{totals: l.Totals(), months: l.history.months.Unordered(), uncharged: uncharged}
-}
-
-// WithOrganizations attributes all charges of each tenant to an organization.
-func (s Snapshot) WithOrganizations(byTenant map[string]string) Snapshot {
-	s.organizations = byTenant
-	return s
-}
-
-// Report groups the charges. Any amount by which an account exceeds its months is reported as undated, so an
-// unfiltered report adds up to the accounts.
+// Report groups the charges and the use in progress. Any amount by which an account exceeds its months is reported as
+// undated, so the charged part of an unfiltered report adds up to the accounts.
 func (s Snapshot) Report(q ganginfo.UsageQuery) (out ganginfo.UsageReport, err error) {
-	groups := grouping{q, s.organizations, make(map[group]ganginfo.UsageRow)}
+	groups := grouping{
+		UsageQuery: q, organizations: s.organizations, rows: make(map[group]*ganginfo.UsageRow), months: make(map[string]*reportMonth),
+	}
 	undated := maps.Clone(s.totals)
 	for _, m := range s.months {
-		undated[m.Tenant] -= groups.addMonth(m)
+		for _, millis := range m.GPUMillis {
+			undated[m.Tenant] -= millis
+		}
+		groups.addMonth(m)
 		if len(groups.rows) > maxReportRows {
 			return out, gang.Refuse("the report has more than %d rows: choose fewer days, a longer period or fewer columns", maxReportRows)
 		}
+	}
+	for i := range s.uncharged {
+		groups.addUncharged(&s.uncharged[i])
 	}
 	for tenant, millis := range undated {
 		switch key := (gang.UsageKey{Tenant: tenant}); {
 		case millis == 0, !groups.includes(tenant):
 		case q.Matches(key) && q.From.IsZero() && q.Until.IsZero():
-			groups.add(ganginfo.UndatedPeriod, key, millis, 0, gang.Utilization{})
+			groups.row(ganginfo.UndatedPeriod, key).GPUMillis += millis
 		default:
 			out.OmittedMillis += millis
 		}
 	}
-	for _, u := range s.uncharged {
-		for date, millis := range u.days() {
-			if groups.includes(u.Tenant) && q.Matches(u.UsageKey) && q.Covers(date) {
-				out.UnchargedMillis += millis
-			}
-		}
+	out.From, out.Until = s.coveredRange(q)
+	out.Rows = groups.sortedRows()
+	if q.SelectsAllGangs() {
+		out.Unused, out.CapacityFrom = s.unused(q, groups.heldByDay())
 	}
-	out.Rows = slices.SortedFunc(maps.Values(groups.rows), func(a, b ganginfo.UsageRow) int {
-		return cmp.Or(cmp.Compare(a.Period, b.Period), cmp.Compare(a.Organization, b.Organization),
-			cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Tier, b.Tier), cmp.Compare(a.Model, b.Model))
-	})
 	return out, nil
 }
 
+// coveredRange limits a query's range to the retained history and the past.
+func (s Snapshot) coveredRange(q ganginfo.UsageQuery) (from, until time.Time) {
+	until = s.now
+	if !q.Until.IsZero() && q.Until.Before(until) {
+		until = q.Until
+	}
+	from = historyStart(s.now)
+	if q.From.After(from) {
+		from = q.From
+	}
+	if from.After(until) {
+		from = until
+	}
+	return from, until
+}
+
+// grouping sums usage into the rows of a report.
 type grouping struct {
 	ganginfo.UsageQuery
 	organizations map[string]string
-	rows          map[group]ganginfo.UsageRow
+	rows          map[group]*ganginfo.UsageRow
+	months        map[string]*reportMonth
 }
 
 type group struct {
 	period, organization string
 	key                  gang.UsageKey
+}
+
+// reportMonth holds the days of a month, so that their periods are computed once and not for each record.
+type reportMonth [len(byDay{})]reportDay
+
+type reportDay struct {
+	date       time.Time
+	selected   bool
+	period     string
+	heldMillis int64 // the GPU time of all rows
+}
+
+func (g *grouping) month(name string) *reportMonth {
+	days := g.months[name]
+	if days != nil {
+		return days
+	}
+	days = new(reportMonth)
+	first, _ := time.Parse(monthLayout, name)
+	for i := range days {
+		date := first.AddDate(0, 0, i)
+		days[i] = reportDay{date: date, selected: g.Covers(date), period: periodOf(date, g.Period)}
+	}
+	g.months[name] = days
+	return days
 }
 
 // includes applies the filters that select tenants.
@@ -84,33 +110,40 @@ func (g *grouping) includes(tenant string) bool {
 		(g.OrganizationOf == "" || g.OrganizationOf == tenant || org != "" && org == g.organizations[g.OrganizationOf])
 }
 
-// addMonth adds the selected days, and returns the GPU time of all days.
-func (g *grouping) addMonth(m *Month) (total int64) {
-	first, _ := time.Parse(monthLayout, m.Month)
-	selected := g.includes(m.Tenant) && g.Matches(m.UsageKey)
-	for i, millis := range m.GPUMillis {
-		total += millis
-		if date := first.Add(time.Duration(i) * day); millis != 0 && selected && g.Covers(date) {
-			g.add(g.periodOf(date), m.UsageKey, millis, m.CostMicros[i], gang.Utilization{MeasuredMillis: m.MeasuredMillis[i], BusyMillis: m.BusyMillis[i]})
+func (g *grouping) addMonth(m *Month) {
+	if !g.includes(m.Tenant) || !g.Matches(m.UsageKey) {
+		return
+	}
+	days := g.month(m.Month)
+	var row *ganginfo.UsageRow
+	for i := range days {
+		d := &days[i]
+		if !d.selected || m.GPUMillis[i] == 0 && m.LostMillis[i] == 0 {
+			continue
+		}
+		if row == nil || row.Period != d.period {
+			row = g.row(d.period, m.UsageKey)
+		}
+		row.Add(m.totals(i))
+		d.heldMillis += m.GPUMillis[i]
+	}
+}
+
+func (g *grouping) addUncharged(u *Use) {
+	if !g.includes(u.Tenant) || !g.Matches(u.UsageKey) {
+		return
+	}
+	for date, usage := range u.days() {
+		if d := &g.month(date.Format(monthLayout))[date.Day()-1]; d.selected {
+			usage.UnchargedMillis = usage.GPUMillis
+			g.row(d.period, u.UsageKey).Add(usage)
+			d.heldMillis += usage.GPUMillis
 		}
 	}
-	return total
 }
 
-func (g *grouping) periodOf(date time.Time) string {
-	switch g.Period {
-	case "day":
-		return date.Format(time.DateOnly)
-	case "week":
-		year, week := date.ISOWeek()
-		return fmt.Sprintf("%d-W%02d", year, week)
-	case "month":
-		return date.Format(monthLayout)
-	}
-	return ""
-}
-
-func (g *grouping) add(period string, key gang.UsageKey, millis, micros int64, used gang.Utilization) {
+// row returns the row to which the usage of a key belongs, and creates it if necessary.
+func (g *grouping) row(period string, key gang.UsageKey) *ganginfo.UsageRow {
 	org := g.organizations[key.Tenant]
 	switch {
 	case g.ByTenant, g.ByOrganization && org == "": // a tenant without an organization is reported as its own organization
@@ -126,9 +159,46 @@ func (g *grouping) add(period string, key gang.UsageKey, millis, micros int64, u
 	if !g.ByModel {
 		key.Model = ""
 	}
-	sum := g.rows[group{period, org, key}]
-	g.rows[group{period, org, key}] = ganginfo.UsageRow{
-		Period: period, Organization: org, UsageKey: key,
-		GPUMillis: sum.GPUMillis + millis, CostMicros: sum.CostMicros + micros, Utilization: sum.Utilization.Plus(used),
+	if !g.BySubmitter {
+		key.Submitter = ""
+		key.User = ""
 	}
+	id := group{period, org, key}
+	row := g.rows[id]
+	if row == nil {
+		row = &ganginfo.UsageRow{Period: period, Organization: org, UsageKey: key}
+		g.rows[id] = row
+	}
+	return row
+}
+
+func (g *grouping) sortedRows() []ganginfo.UsageRow {
+	rows := make([]ganginfo.UsageRow, 0, len(g.rows))
+	for _, row := range slices.SortedFunc(maps.Values(g.rows), compareRows) {
+		// A loss exceeds the work if one of its lanes was never charged, because that lane's record was damaged.
+		row.LostMillis = min(row.LostMillis, row.WorkMillis)
+		if row.GPUMillis != 0 {
+			rows = append(rows, *row)
+		}
+	}
+	return rows
+}
+
+func compareRows(a, b *ganginfo.UsageRow) int {
+	if a.Period != b.Period {
+		return strings.Compare(a.Period, b.Period)
+	}
+	return cmp.Or(strings.Compare(a.Organization, b.Organization), strings.Compare(a.Tenant, b.Tenant), strings.Compare(a.Tier, b.Tier),
+		strings.Compare(a.Model, b.Model), strings.Compare(a.Submitter, b.Submitter), strings.Compare(a.User, b.User))
+}
+
+// heldByDay returns the GPU time of all rows, keyed by UTC midnight.
+func (g *grouping) heldByDay() map[time.Time]int64 {
+	held := make(map[time.Time]int64)
+	for _, days := range g.months {
+		for _, d := range days {
+			held[d.date] += d.heldMillis
+		}
+	}
+	return held
 }

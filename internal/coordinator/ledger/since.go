@@ -25,9 +25,9 @@ func (s Snapshot) Since(start time.Time) map[string]policy.Amount {
 		out[m.Tenant] = out[m.Tenant].Plus(policy.Amount{GPUHours: hours(millis), Cost: float64(micros) / 1e6})
 	}
 	for _, u := range s.uncharged {
-		for date, millis := range u.days() {
+		for date, usage := range u.days() {
 			if !date.Before(start) {
-				out[u.Tenant] = out[u.Tenant].Plus(policy.Amount{GPUHours: hours(millis), Cost: hours(millis) * u.GPUHourPrice})
+				out[u.Tenant] = out[u.Tenant].Plus(policy.Amount{GPUHours: hours(usage.GPUMillis), Cost: hours(usage.GPUMillis) * u.GPUHourPrice})
 			}
 		}
 	}

@@ -43,6 +43,7 @@ type Restored struct {
 	Lanes       []*gang.Lane
 	Accounts    []*gang.Account
 	Months      []*ledger.Month
+	Capacity    []*ledger.Capacity
 	Windows     []*gang.Window
 	Quarantines []*gang.Quarantine
 	Tokens      []*auth.Record

@@ -47,8 +47,8 @@ type Damage struct {
 
 // Prefixes returns the key prefixes of all records that a new leader reads.
 func Prefixes() []string {
-	return []string{partialPrefix, "gangs/", "specs/", "lanes/", "ledger/", ledger.MonthPrefix, "maintenance/", "quarantine/",
-		"tokens/", timings.Prefix, pools.Prefix, userids.Prefix, check.RecordPrefix, outcomes.Prefix}
+	return []string{partialPrefix, "gangs/", "specs/", "lanes/", "ledger/", ledger.MonthPrefix, ledger.SubmitterMonthPrefix,
+		ledger.CapacityPrefix, "maintenance/", "quarantine/", "tokens/", timings.Prefix, pools.Prefix, userids.Prefix, check.RecordPrefix, outcomes.Prefix}
 }
 
 // Damages returns the damaged records.
@@ -118,8 +118,10 @@ func decode(kv KV) (any, error) {
 		return decodePartial(kv)
 	case "ledger":
 		return gang.DecodeAccount(kv.Key, kv.Value)
-	case "charges":
+	case "charges", "charges-by":
 		return ledger.DecodeMonth(kv.Key, kv.Value)
+	case "capacity":
+		return ledger.DecodeCapacity(kv.Key, kv.Value)
 	case "maintenance":
 		return gang.DecodeWindow(kv.Key, kv.Value)
 	case "quarantine":
@@ -151,6 +153,8 @@ func (h *Inheritance) add(key string, value any) {
 		h.Accounts = append(h.Accounts, v)
 	case *ledger.Month:
 		h.Months = append(h.Months, v)
+	case *ledger.Capacity:
+		h.Capacity = append(h.Capacity, v)
 	case *gang.Window:
 		h.Windows = append(h.Windows, v)
 	case *gang.Quarantine:

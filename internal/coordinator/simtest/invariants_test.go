@@ -10,7 +10,6 @@ import (
 	"github.com/hashicorp/consul/api"
 
 	"github.com/gangd/gangd/internal/coordinator"
-	"github.com/gangd/gangd/internal/coordinator/ledger"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/view"
 	"github.com/gangd/gangd/internal/gang"
@@ -393,40 +392,5 @@ func (w *world) checkEnds() {
 			w.failf("gang %s has ended as %q: %s", id, end, w.store.value(prefix+gang.RecordKey(id)))
 		}
 	}
-	charged := make(map[string]int64)
-	used := make(map[string]int64)
-	itemized := make(map[string]int64)
-	for key, pair := range w.store.pairs {
-		key = strings.TrimPrefix(key, prefix)
-		switch kind, _, _ := strings.Cut(key, "/"); kind {
-		case "charges":
-			m, err := ledger.DecodeMonth(key, pair.Value)
-			w.must(err)
-			for _, millis := range m.GPUMillis {
-				itemized[m.Tenant] += millis
-			}
-		case "ledger":
-			a, err := gang.DecodeAccount(key, pair.Value)
-			w.must(err)
-			charged[a.Tenant] += a.GPUMillis
-		case "gangs":
-			r, err := gang.DecodeRecord(key, pair.Value)
-			w.must(err)
-			used[r.Tenant] += r.GPUMillis
-		}
-	}
-	for id, g := range w.blobs.latest {
-		if w.ended[id] != "" && w.store.value(prefix+gang.RecordKey(id)) == nil {
-			used[g.Tenant] += g.GPUMillis
-			w.counts["archived"]++
-		}
-	}
-	for tenant := range used {
-		if charged[tenant] != itemized[tenant] {
-			w.failf("the accounts total %v, but their monthly records total %v", charged, itemized)
-		}
-		if charged[tenant] != used[tenant] {
-			w.failf("tenants were charged the GPU-milliseconds %v, and their gangs used %v", charged, used)
-		}
-	}
+	w.checkUsage()
 }

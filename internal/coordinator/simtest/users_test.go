@@ -75,6 +75,7 @@ func (u *users) submit() bool {
 	g := u.anyGang()
 	u.w.chooseModel(&g.spec)
 	u.requests++
+	g.spec.User = fmt.Sprint("user-", u.requests)
 	u.pending[u.requests] = g
 	t.observe(msg.SubmitRequest{
 		Specs: []gang.Spec{g.spec}, Templates: map[string]msg.Template{g.spec.Template: u.w.template(g.spec.Template, u.w.nomad.version)}, Reply: u.requests,

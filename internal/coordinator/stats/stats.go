@@ -1,4 +1,5 @@
-// Package stats measures goodput, queue times and warm starts during one term.
+// Package stats measures goodput, queue times and warm starts during one term. It reports lost work and the
+// number of GPUs to the ledger too, so that usage reports agree with the metrics.
 package stats
 
 import (
@@ -10,6 +11,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/goodput"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
+	"github.com/gangd/gangd/internal/coordinator/ledger"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
@@ -25,7 +27,7 @@ type Stats struct {
 	step   *step.Step
 	engine *feed.Engine
 	gangs  *gangs.Index
-	lanes  *lanes.Index
+	lanes  *lanes.Pool
 
 	meter goodput.Meter
 	// total is the sum of byLane.
@@ -38,7 +40,7 @@ type Stats struct {
 }
 
 // New returns empty statistics.
-func New(s *step.Step, engine *feed.Engine, allGangs *gangs.Index, allLanes *lanes.Index) *Stats {
+func New(s *step.Step, engine *feed.Engine, allGangs *gangs.Index, allLanes *lanes.Pool) *Stats {
 	return &Stats{
 		step: s, engine: engine, gangs: allGangs, lanes: allLanes, waitMillis: make(map[string][]int64), warmStarts: make(map[string][]bool),
 		firstSteps: make(map[string][]time.Duration), byLane: make(map[gang.LaneID]gpuUse),
@@ -69,20 +71,19 @@ func (s *Stats) RecordFirstStep(g *gangs.Gang) {
 	s.step.AddAction(msg.FirstStepMeasured{Workload: g.Workload(), Took: took})
 }
 
-// RecordRequeue counts the ended attempt's run time since its last checkpoint as lost.
-func (s *Stats) RecordRequeue(g *gangs.Gang) {
-	times := g.Times()
-	if times.Started == 0 || g.Restoring() {
+// RecordLosses counts the ended attempt's work since its last checkpoint as lost, in the metrics and in the ledger.
+// Call it just before the gang is requeued or fails.
+func (s *Stats) RecordLosses(g *gangs.Gang) {
+	losses := g.Losses()
+	if len(losses) == 0 {
 		return
 	}
-	from := times.Started
-	if saved := g.NewestCheckpoint(); saved != nil {
-		from = max(from, times.Stepped, saved.At)
+	s.lanes.RecordLosses(g, losses)
+	for _, loss := range losses {
+		lost := time.Duration(loss.Until-loss.From) * time.Millisecond
+		s.meter.RecordLostTime(loss.GPUs, lost)
+		s.step.AddAction(msg.LossMeasured{Workload: g.Workload(), GPUSeconds: float64(loss.GPUs) * lost.Seconds()})
 	}
-	gpus := g.Members().GPUs()
-	lost := time.Duration(max(0, times.Ended-from)) * time.Millisecond
-	s.meter.RecordLostTime(gpus, lost)
-	s.step.AddAction(msg.LossMeasured{Workload: g.Workload(), GPUSeconds: float64(gpus) * lost.Seconds()})
 }
 
 type gpuUse struct{ overhead, running int }
@@ -92,7 +93,7 @@ func (s *Stats) Recount(id gang.LaneID) {
 	before := s.byLane[id]
 	if l := s.lanes.Get(id); l == nil || l.Gang() == "" || l.Freed() {
 		delete(s.byLane, id)
-	} else if g := s.gangs.OfRun(l.Run()); g != nil && g.State() == gang.Running && !g.Restoring() {
+	} else if g := s.gangs.Get(l.Gang()); g != nil && g.Working(l) {
 		s.byLane[id] = gpuUse{running: len(l.GPUs())}
 	} else {
 		s.byLane[id] = gpuUse{overhead: len(l.GPUs())}
@@ -101,16 +102,20 @@ func (s *Stats) Recount(id gang.LaneID) {
 	s.total.running += s.byLane[id].running - before.running
 }
 
-// Sample counts GPUs by their current use.
+// Sample counts GPUs by their current use, for the metrics and for the ledger.
 func (s *Stats) Sample() {
 	if !s.step.Deciding() {
 		return
 	}
-	idle := 0
+	var installed, idle int
 	for _, model := range s.engine.Cluster().Models() {
+		installed += s.engine.Cluster().Root().GPUs(cluster.Total, model)
 		idle += s.engine.Cluster().Root().GPUs(cluster.Free, model)
 	}
 	s.meter.Sample(s.step.Now(), idle, s.total.overhead, s.total.running)
+	usable := idle + s.total.overhead + s.total.running
+	unavailable := max(0, installed-usable) // a lane can outlast its node's GPUs
+	s.lanes.SampleCapacity(ledger.GPUCount{GPUs: usable + unavailable, Unavailable: unavailable})
 }
 
 // AddTo fills in the goodput, and the recent statistics of each tier.

@@ -101,7 +101,7 @@ func (v *Reader) workloadGauges() map[msg.Workload]*WorkloadGauges {
 	for _, l := range v.src.Lanes.All() {
 		switch g := v.src.Gangs.Get(l.Gang()); {
 		case g == nil || l.Freed():
-		case l.Run() == g.Run() && g.State() == gang.Running && !g.Restoring():
+		case g.Working(l):
 			ensureEntry(out, g.Workload()).RunningGPUs += len(l.GPUs())
 		default:
 			ensureEntry(out, g.Workload()).OverheadGPUs += len(l.GPUs())

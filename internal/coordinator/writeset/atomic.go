@@ -19,6 +19,9 @@ func (s *Set) Bind(r Record, maxBytes int) {
 	}
 }
 
+// AddBoundBytes accounts for the size of records that are bound without a call to Bind. See TakeBatches.
+func (s *Set) AddBoundBytes(maxBytes int) { s.boundBytes += maxBytes }
+
 // Bound reports whether a record is bound.
 func (s *Set) Bound(r Record) bool { return s.bound[r] }
 

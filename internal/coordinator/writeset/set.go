@@ -26,6 +26,7 @@ const (
 	Pool
 	UserID
 	Check
+	Capacity
 )
 
 // Record is a value that is stored in Consul. It must be comparable.

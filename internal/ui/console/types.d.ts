@@ -98,8 +98,19 @@ declare namespace API {
     name: string; gpu: string; gpus_per_node: number; spot: boolean; min: number; max: number;
     ready: number; pending: number; draining: number; wanted: number; reason: string; hourly_cost: number;
   }
-  interface UsageRow { organization?: string; tenant?: string; tier?: string; model?: string; gpu_ms: number; cost: number; utilization?: Utilization }
-  interface Usage { rows: UsageRow[]; total: UsageRow; uncharged_gpu_ms: number }
+  interface UsageRow {
+    period?: string; organization?: string; tenant?: string; submitter?: string; user?: string; tier?: string; model?: string;
+    gpu_ms: number; cost: number; utilization?: Utilization;
+    split?: { useful_ms: number; loading_ms: number; lost_ms: number; unknown_ms?: number };
+  }
+  interface UnusedTime { period?: string; idle_ms: number; unavailable_ms: number }
+  interface Usage {
+    from_ms: number; until_ms: number; rows: UsageRow[]; total: UsageRow; uncharged_gpu_ms: number;
+    capacity?: { unused: UnusedTime[]; total_unused: UnusedTime; recorded_from_ms: number };
+  }
+  interface Amount { amount: string; currency: string }
+  interface TenantVideoCharges { tenant?: string; videos: number; not_succeeded: number; cost: Amount }
+  interface VideoCharges { tenants: TenantVideoCharges[]; total: TenantVideoCharges }
 }
 
 /** What an element may contain. Strings always become text, and false, null and undefined are skipped. */

@@ -190,6 +190,11 @@ func (s *Service) Usage(ctx context.Context, tenant string) (video.UsageReport, 
 	})
 }
 
+// UsageSince returns each tenant's total usage from a UTC date on.
+func (s *Service) UsageSince(ctx context.Context, firstDay string) ([]video.Usage, error) {
+	return read(ctx, s, func(m *video.StateMachine) ([]video.Usage, error) { return m.UsageSince(firstDay), nil })
+}
+
 // SignLink returns the signature of a download link for one file of a video.
 func (s *Service) SignLink(id video.ID, variant string, expires int64) (string, error) {
 	run, err := s.currentRun()

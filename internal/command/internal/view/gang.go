@@ -88,14 +88,17 @@ func MemberZeroNote(g client.Gang) string {
 func ShortDigest(digest string) string { return fmt.Sprintf("%.12s", digest) }
 
 // SubmitterText returns a gang's user and token name, such as "first@laptop (ci)", or "" if both are unknown.
-func SubmitterText(g client.Gang) string {
+func SubmitterText(g client.Gang) string { return UserAndToken(g.User, g.Submitter) }
+
+// UserAndToken names a submitter. Either part may be empty.
+func UserAndToken(user, token string) string {
 	switch {
-	case g.User == "":
-		return g.Submitter
-	case g.Submitter == "":
-		return g.User
+	case user == "":
+		return token
+	case token == "":
+		return user
 	}
-	return fmt.Sprintf("%s (%s)", g.User, g.Submitter)
+	return fmt.Sprintf("%s (%s)", user, token)
 }
 
 // DependencyTable lists the gangs and arrays that a gang depends on, or returns "".

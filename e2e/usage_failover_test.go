@@ -1,0 +1,67 @@
+package e2e
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
+)
+
+// testUsageAcrossFailover replaces the leader while a gang runs that has lost an attempt.
+func testUsageAcrossFailover(t *testing.T, c *testCluster) {
+	t.Cleanup(c.cancelAll)
+	c.awaitIdle(time.Minute)
+	gpus := 0
+	for _, n := range c.nodes() {
+		gpus += len(n.GPUs)
+	}
+	file := filepath.Join(c.dir, "accounted.hcl")
+	must(t, os.WriteFile(file, []byte(accountedGang), 0o644))
+	id := gang.ID(strings.TrimSpace(c.run("gangd", "submit", "-detach", "-var", "tenant=spender", file)))
+	first := c.awaitProgress(id)
+	start, running := c.usageOfWeek("spender")
+	if running.GPUMillis == 0 || running.UnchargedGPUMillis != running.GPUMillis || running.Split.UsefulMillis == 0 || running.User == "" {
+		t.Fatalf("the running gang has the row %+v", running)
+	}
+
+	c.killOneRank(first)
+	failed := c.awaitSecondAttempt(first).Attempts[0]
+	c.replaceLeader()
+	c.eventually(time.Minute, "the new leader cancels the gang", func() string {
+		_, err := c.tryRun("gangd", "cancel", string(id))
+		return missingUnless(err == nil, "%v", err)
+	})
+	c.awaitState(id, waitTimeout, gang.Cancelled)
+	c.awaitIdle(time.Minute)
+	c.awaitUsageMatchesLedger()
+
+	ended := c.status(id)
+	last := ended.Attempts[len(ended.Attempts)-1]
+	want := client.GPUTimeSplit{UsefulMillis: 8 * (last.Ended - last.Started), LostMillis: 8 * (failed.Ended - failed.Started)}
+	want.LoadingMillis = ended.GPUMillis - want.UsefulMillis - want.LostMillis
+	end, row := c.usageOfWeek("spender")
+	if *row.Split != want {
+		t.Errorf("the split is %+v, want %+v from the attempts %+v", *row.Split, want, ended.Attempts)
+	}
+	if added, want := end.Capacity.GPUMillis-start.Capacity.GPUMillis, int64(gpus)*(end.Until-start.Until); added != want {
+		t.Errorf("the parts grew by %d GPU-milliseconds, want %d for %d GPUs", added, want, gpus)
+	}
+}
+
+// usageOfWeek returns the report by tenant and submitter, and a tenant's row.
+func (c *testCluster) usageOfWeek(tenant string) (report client.GPUUsage, row client.GPUUsageRow) {
+	c.t.Helper()
+	out := c.run("gangd", "usage", "-since", "7d", "-by", "tenant,submitter", "-json")
+	must(c.t, json.Unmarshal([]byte(out), &report))
+	i := slices.IndexFunc(report.Rows, func(r client.GPUUsageRow) bool { return r.Tenant == tenant })
+	if i < 0 || report.Capacity == nil {
+		c.t.Fatalf("the report lacks the capacity or tenant %s: %s", tenant, out)
+	}
+	return report, report.Rows[i]
+}
