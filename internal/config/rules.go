@@ -42,7 +42,7 @@ func newRulesReader(in *bodyReader, rules *scheduler.Config) rulesReader {
 	rules.Tiers = BuiltInTiers()
 	rules.HalfLife = time.Hour
 	rules.FloodLimit = 5 * time.Minute
-	rules.Reclaim = scheduler.ReclaimCheckpointed
+	rules.Reclaim = scheduler.ReclaimCheckpointable
 	rules.Consolidate = true
 	return rulesReader{reader: in, rules: rules, declared: map[string]map[string]hcl.Range{}}
 }
@@ -174,13 +174,13 @@ func (r *rulesReader) fairness(b *hcl.Block) {
 				"limit. It preempts nothing, so the lower tier still waits for running gangs to end."},
 		{name: "preemption_plans_per_minute", set: intBetween(&r.rules.PlansPerMinute, 0, maxCount), def: "0",
 			doc: "The maximum number of preemptions that may begin per minute. 0 is unlimited."},
-		{name: "reclaim", set: oneOf(&reclaim, string(scheduler.ReclaimCheckpointed), string(scheduler.ReclaimCheckpointable), "none"), def: `"checkpointed"`,
-			doc: "The gangs that fair share may preempt for another tenant of their tier: those that have saved a checkpoint or are " +
-				"within their first `checkpoint.every`, all that have a `checkpoint` block, or none. A gang that saves only on request needs " +
-				"`\"checkpointable\"`. With `\"none\"`, backfill that overruns its estimate is not preempted either. " +
+		{name: "reclaim", set: oneOf(&reclaim, string(scheduler.ReclaimCheckpointed), string(scheduler.ReclaimCheckpointable), "none"), def: `"checkpointable"`,
+			doc: "The gangs that may borrow reserved GPUs, and that fair share may preempt for another tenant of their tier. " +
+				"`\"checkpointable\"` selects all that have a `checkpoint` block. `\"checkpointed\"` selects only those that have saved, or " +
+				"are within their first `checkpoint.every`. With `\"none\"`, backfill that overruns its estimate is not preempted either. " +
 				"This setting does not affect tiers or guarantees."},
 		{name: "consolidate", set: boolean(&r.rules.Consolidate), def: "true",
-			doc: "Moves gangs that have saved a checkpoint, if that starts a blocked gang much sooner or puts them on much faster GPUs."},
+			doc: "Moves gangs that save checkpoints, if that starts a blocked gang much sooner or puts them on much faster GPUs."},
 		{name: "min_run", set: durationBetween(&r.rules.MinRun, time.Second, maxDuration), def: "8 times the gang's save and restart time, and at least 15 minutes",
 			doc: "How long an attempt runs before fair share or a reservation can preempt it, or consolidation can move it. A longer " +
 				"one wastes less on restarts, and makes a tenant wait longer for its share."},

@@ -87,11 +87,11 @@ func TestPlanReload_AppliesTierAndFairnessSettings(t *testing.T) {
 
 func TestFairness_ReclaimAndConsolidate(t *testing.T) {
 	for setting, want := range map[string]scheduler.Config{
-		``:                           {Reclaim: scheduler.ReclaimCheckpointed, Consolidate: true},
-		`reclaim = "none"`:           {Reclaim: scheduler.ReclaimNone, Consolidate: true},
-		`reclaim = "checkpointable"`: {Reclaim: scheduler.ReclaimCheckpointable, Consolidate: true},
-		`consolidate = false`:        {Reclaim: scheduler.ReclaimCheckpointed},
-		`min_run = "2h"`:             {Reclaim: scheduler.ReclaimCheckpointed, Consolidate: true, MinRun: 2 * time.Hour},
+		``:                         {Reclaim: scheduler.ReclaimCheckpointable, Consolidate: true},
+		`reclaim = "none"`:         {Reclaim: scheduler.ReclaimNone, Consolidate: true},
+		`reclaim = "checkpointed"`: {Reclaim: scheduler.ReclaimCheckpointed, Consolidate: true},
+		`consolidate = false`:      {Reclaim: scheduler.ReclaimCheckpointable},
+		`min_run = "2h"`:           {Reclaim: scheduler.ReclaimCheckpointable, Consolidate: true, MinRun: 2 * time.Hour},
 	} {
 		for format, got := range rulesByFormat(t, "fairness { "+setting+" }") {
 			if got.Reclaim != want.Reclaim || got.Consolidate != want.Consolidate || got.MinRun != want.MinRun {

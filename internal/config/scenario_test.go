@@ -124,7 +124,7 @@ func TestParseScenario_ReadsRulesGangsAndEvents(t *testing.T) {
 		Name: "night", Priority: 50, Preempts: []string{"background"}, Grace: time.Minute, TargetWait: 5 * time.Second, Protected: 30 * time.Second,
 	})
 	rules := scheduler.Config{
-		Levels: []string{"spine", "leaf"}, Tiers: tiers, FloodLimit: 90 * time.Second, PlansPerMinute: 3, Reclaim: scheduler.ReclaimCheckpointed, Consolidate: true,
+		Levels: []string{"spine", "leaf"}, Tiers: tiers, FloodLimit: 90 * time.Second, PlansPerMinute: 3, Reclaim: scheduler.ReclaimCheckpointable, Consolidate: true,
 		Tenants: []scheduler.Tenant{{Name: "acme", Weight: 2.5, Guaranteed: 8, MaxGPUs: 64}},
 		Models:  []scheduler.Model{{Name: "wan", Load: 40 * time.Second, Speed: map[string]float64{"L40S-48GB": 0.5}}},
 	}
@@ -186,7 +186,7 @@ func TestParseScenario_ReadsNodes(t *testing.T) {
 func TestParseScenario_AppliesDefaults(t *testing.T) {
 	s := readScenario(t, "cluster {\n node \"n\" {}\n}\ngang \"a\" {\n gpus = 8\n duration = \"60s\"\n}\n")
 	if got := s.Rules; !reflect.DeepEqual(got, scheduler.Config{Levels: []string{"leaf"}, Tiers: BuiltInTiers(), HalfLife: time.Hour, FloodLimit: 5 * time.Minute,
-		Reclaim: scheduler.ReclaimCheckpointed, Consolidate: true}) {
+		Reclaim: scheduler.ReclaimCheckpointable, Consolidate: true}) {
 		t.Errorf("the rules are %+v, want the defaults", got)
 	}
 	if n := s.Nodes[0]; n.ID != "n" || len(n.GPUs) != 8 || n.GPUs[7].Model != "H100-80GB" || n.GPUs[7].MemoryMiB != 80<<10 || n.GPUs[0].Island != n.GPUs[7].Island {

@@ -24,6 +24,7 @@ func (r *scenarioReader) gangBlock(b *hcl.Block) {
 	draft := attrs.Draft{Spec: &spec}
 	gangAttributes := slices.DeleteFunc(draft.Attributes(), func(a attrs.Attribute) bool { return !a.Scenario })
 	unestimated := false
+	learned := time.Duration(0)
 	checkpointMiB := 0
 	found := r.readGangBody(b.Body, gangAttributes, []attribute{
 		{name: "count", set: intBetween(&count, 1, maxGangs), def: "1",
@@ -41,6 +42,8 @@ func (r *scenarioReader) gangBlock(b *hcl.Block) {
 				}
 				return duration(&spec.Estimate)(v)
 			}},
+		{name: "learned_estimate", set: durationBetween(&learned, time.Millisecond, maxDuration), def: "none",
+			doc: "The run time that the agent has learned from similar gangs. It applies only with `estimate = \"none\"`."},
 		{name: "cpu", set: intBetween(&spec.MemberNeed.CPUMHz, 1, maxCount), def: "none", doc: "The CPU of each member, in MHz."},
 		{name: "memory", set: decode.Into(&spec.MemberNeed.MemoryMiB, decode.MiB(attrs.MaxMemberMiB)), def: "none",
 			doc: "The host memory of each member. Like `cpu`, it limits placement and counts toward fair share on nodes that declare theirs."},
@@ -62,6 +65,7 @@ func (r *scenarioReader) gangBlock(b *hcl.Block) {
 	if !unestimated {
 		spec.Estimate = cmp.Or(spec.Estimate, g.Duration)
 	}
+	spec.LearnEstimate(learned)
 	if checkpointMiB > 0 && spec.Checkpoint == nil {
 		r.errorf("checkpoint_size", found.at["checkpoint_size"], "checkpoint_size requires a checkpoint block.")
 	} else if checkpointMiB > 0 {

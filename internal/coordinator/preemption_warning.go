@@ -35,7 +35,7 @@ func (st *stopper) warnOfLoss(g *gangs.Gang, d scheduler.Stop, mode scheduler.Mo
 	// Tenants read this text, so it does not name the preemptor.
 	warning := fmt.Sprintf("attempt %d lost %s of work to a preemption, and the gang may never finish while the cluster is busy; to protect it, %s",
 		g.Attempt(), wholeMinutes(lost), strings.Join(st.lossRemedies(g, preemptor), ", or "))
-	if preemptor.Tier() == g.Tier() && st.lacksAccurateEstimate(g) {
+	if d.OnLoan && st.exceedsEstimate(g) {
 		warning += "; also set an accurate estimate, because a gang that runs longer than expected can be preempted by its own tier"
 	}
 	st.gangs.WarnOfPreemption(g, warning)
@@ -59,10 +59,10 @@ func (st *stopper) lossRemedies(g, preemptor *gangs.Gang) []string {
 	return remedies
 }
 
-// lacksAccurateEstimate reports whether a running gang has no estimate, or has run past it.
-func (st *stopper) lacksAccurateEstimate(g *gangs.Gang) bool {
-	estimate := st.estimator.WithEstimates(g.Spec()).ExpectedRun()
-	return estimate == 0 || st.engine.ProgressAt(g.ID(), st.step.Now()) > estimate
+// exceedsEstimate reports whether a running gang has run past the estimate that its owner gave.
+func (st *stopper) exceedsEstimate(g *gangs.Gang) bool {
+	spec := g.Spec()
+	return spec.Estimate > 0 && !spec.LearnedEstimate && st.engine.ProgressAt(g.ID(), st.step.Now()) > spec.Estimate
 }
 
 // wholeMinutes formats a duration of at least a minute, as in "3h12m".

@@ -104,7 +104,9 @@ func (st *stopper) describeStop(g *gangs.Gang, d scheduler.Stop) string {
 	preemptor := st.gangs.Get(d.For)
 	switch d.Cause {
 	case scheduler.Preempted:
-		if d.OnLoan {
+		if d.Trial {
+			why = fmt.Sprintf("preempted after a trial run of %.0f minutes ahead of a waiting gang, because it has no estimate", scheduler.TrialRun.Minutes())
+		} else if d.OnLoan {
 			why = "preempted because it started ahead of a waiting gang, and its time is up"
 		} else if preemptor != nil && preemptor.Tier() == g.Tier() && preemptor.Tenant() != g.Tenant() {
 			why = "preempted for another tenant's share"

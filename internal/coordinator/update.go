@@ -31,7 +31,9 @@ func (ad *admitter) update(in msg.UpdateRequest) error {
 	}
 	ad.rates.count(ad.cfg.Policy, specs, ad.step.Now())
 	for i, g := range gangs {
-		if s := &specs[i]; s.Tier != g.Spec().Tier || s.MaxRun != g.Spec().MaxRun || s.Estimate != g.Spec().Estimate {
+		s := &specs[i]
+		old := g.Spec()
+		if s.Tier != old.Tier || s.MaxRun != old.MaxRun || s.Estimate != old.Estimate || s.LearnedEstimate != old.LearnedEstimate {
 			ad.step.Reserve()
 			ad.replaceSpec(g, s)
 		}

@@ -20,6 +20,9 @@ type Derived struct {
 	LoadTogether bool `json:"load_together,omitempty"`
 	// DefaultMaxRun is true if Spec.MaxRun is the tier's default.
 	DefaultMaxRun bool `json:"default_max_run,omitempty"`
+	// LearnedEstimate is true if Spec.Estimate does not come from the gang's owner, but from its template or from the
+	// run times of similar gangs.
+	LearnedEstimate bool `json:"learned_estimate,omitempty"`
 	// RunAs is the tenant's Unix user, if the template has run_as = "tenant".
 	RunAs UnixUser `json:"run_as,omitempty"`
 	// SubordinateIDs is the start of the tenant's range of subordinate user and group IDs. It is set only if the gang
@@ -44,10 +47,13 @@ type Derived struct {
 
 // Request returns a shallow copy of an accepted specification that can be submitted again under the current policy.
 // The copy keeps the values that were resolved at acceptance, so that the new gang does the same work. Those are the
-// model's version, the image's digest, the IDs of dependencies, the member size, the estimate and reuse.
+// model's version, the image's digest, the IDs of dependencies, the member size and reuse.
 func (s Spec) Request() Spec {
 	if s.DefaultMaxRun {
 		s.MaxRun = 0
+	}
+	if s.LearnedEstimate {
+		s.Estimate = 0
 	}
 	s.Version = 0
 	s.Reuse = s.ReuseScope()
@@ -55,5 +61,19 @@ func (s Spec) Request() Spec {
 	return s
 }
 
-// ExpectedRun returns the estimate, or else max_run. It returns 0 if the gang has neither.
-func (s *Spec) ExpectedRun() time.Duration { return cmp.Or(s.Estimate, s.MaxRun) }
+// LearnEstimate gives a gang without an estimate one that does not come from its owner. d may be 0.
+func (s *Spec) LearnEstimate(d time.Duration) {
+	if s.Estimate == 0 && d > 0 {
+		s.Estimate = d
+		s.LearnedEstimate = true
+	}
+}
+
+// ExpectedRun returns the estimate, or else the gang's own max_run. It returns 0 if the gang has neither. A tier's
+// default max_run says nothing about the gang.
+func (s *Spec) ExpectedRun() time.Duration {
+	if s.DefaultMaxRun {
+		return s.Estimate
+	}
+	return cmp.Or(s.Estimate, s.MaxRun)
+}

@@ -18,9 +18,12 @@ func (u Update) Apply(s Spec) Spec {
 		s.MaxRun = 0
 		s.DefaultMaxRun = false
 	}
+	if u.Estimate != nil {
+		s.Estimate = *u.Estimate
+		s.LearnedEstimate = false
+	}
 	s.Tier = cmp.Or(u.Tier, s.Tier)
 	s.MaxRun = *cmp.Or(u.MaxRun, &s.MaxRun)
-	s.Estimate = *cmp.Or(u.Estimate, &s.Estimate)
 	return s
 }
 

@@ -35,6 +35,8 @@ const (
 
 // The values of Config.Reclaim, which selects the gangs that fair share may preempt.
 const (
+	TrialRun = contract.TrialRun
+
 	ReclaimNone           = contract.ReclaimNone
 	ReclaimCheckpointed   = contract.ReclaimCheckpointed
 	ReclaimCheckpointable = contract.ReclaimCheckpointable

@@ -84,6 +84,7 @@ func (e *Engine) advance(now time.Time) error {
 func (e *Engine) Decide() []Decision {
 	e.state.ResolveShapes()
 	e.state.Cluster.RefreshTight()
+	reserve.EndTrials(e.state)
 	e.state.ExtendOverruns()
 	e.state.ExtendGuessedEnds()
 	reserve.RenewLoans(e.state)

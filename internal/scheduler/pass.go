@@ -230,7 +230,7 @@ func cheapestOption(c *place.Chooser) *place.Option {
 
 // startGang starts a gang on free GPUs, and records that it has overtaken the gangs that hold reservations.
 func (p passRunner) startGang(pending *state.Pending, placed *placement.Result, phase state.Phase) {
-	r := p.scheduler.start(pending, placed, phase, reserve.LoanFor(p.Pass, pending, placed))
+	r := p.scheduler.start(pending, placed, phase, reserve.LoanFor(p.Pass, pending, placed, phase))
 	for _, res := range p.Engine.Calendar.All() {
 		if holder := p.Engine.Queue.Holder(res); holder != nil {
 			r.RecordOvertaking(holder)

@@ -87,7 +87,7 @@ func (w *world) setStage(j *job, to stage) {
 func (w *world) arrive(j *job) {
 	if e := w.options.Estimator; e != nil {
 		spec := *j.Spec // copied, because other gangs may share the spec
-		spec.Estimate = e.Estimate(&j.ScenarioGang)
+		spec.Estimate, spec.LearnedEstimate = e.Estimate(&j.ScenarioGang)
 		j.Spec = &spec
 	}
 	w.emit(j.ID, Submitted{j.Spec.Tenant, j.Spec.Tier, j.Spec.GPUs})

@@ -44,9 +44,9 @@ func TestLife_WaitIncludesRequeues(t *testing.T) {
 // fakeEstimator always estimates an hour, and records its calls.
 type fakeEstimator struct{ calls []string }
 
-func (e *fakeEstimator) Estimate(scenarioGang *config.ScenarioGang) time.Duration {
+func (e *fakeEstimator) Estimate(scenarioGang *config.ScenarioGang) (time.Duration, bool) {
 	e.calls = append(e.calls, "estimate "+string(scenarioGang.ID))
-	return time.Hour
+	return time.Hour, false
 }
 
 func (e *fakeEstimator) Finished(scenarioGang *config.ScenarioGang) {

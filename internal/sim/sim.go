@@ -52,8 +52,9 @@ type Options struct {
 
 // Estimator models what users and services know about run times.
 type Estimator interface {
-	// Estimate returns the estimate of an arriving gang, at its preferred size and speed 1, or 0 for none.
-	Estimate(g *config.ScenarioGang) time.Duration
+	// Estimate returns the estimate of an arriving gang, at its preferred size and speed 1, or 0 for none. learned is
+	// set if the estimate does not come from the gang's owner.
+	Estimate(g *config.ScenarioGang) (estimate time.Duration, learned bool)
 	// Finished is called when a gang has succeeded.
 	Finished(g *config.ScenarioGang)
 }

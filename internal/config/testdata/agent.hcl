@@ -73,8 +73,8 @@ fairness {
   # How long one tenant's backlog may block other tenants in a lower tier that
   # has no min_share; "0s" disables the limit.
   flood_limit = "5m"
-  # Fair share preempts gangs that have saved a checkpoint; or "checkpointable", or "none".
-  reclaim = "checkpointed"
+  # Fair share preempts gangs that have a checkpoint block; or "checkpointed", or "none".
+  reclaim = "checkpointable"
   # Such gangs are also moved, to start a blocked gang or to reach faster GPUs.
   consolidate = true
   # Preemptions a minute; 0 is no bound.

@@ -46,17 +46,8 @@ func (e *Estimator) ReportLoads() {
 // Expire deletes the history that is older than before.
 func (e *Estimator) Expire(before time.Time) { e.history.Expire(before) }
 
-// WithEstimates returns the specification with learned values for the times that it omits. It also drops a max_run that
-// is only the tier's default. That value says nothing about the gang, but the engine would use it as the gang's
-// estimate.
-func (e *Estimator) WithEstimates(spec *gang.Spec) *gang.Spec {
-	spec = e.history.WithEstimates(spec)
-	if spec.DefaultMaxRun && spec.Estimate == 0 {
-		spec = new(*spec)
-		spec.MaxRun = 0
-	}
-	return spec
-}
+// WithEstimates returns the specification with learned values for the times that it omits.
+func (e *Estimator) WithEstimates(spec *gang.Spec) *gang.Spec { return e.history.WithEstimates(spec) }
 
 // RecordLoadTime records a lane's load time. Call it once the lane has accepted a run, because only then is it known
 // whether the ranks speak the runner protocol. Without that protocol no weights stay loaded, so the time is ignored.

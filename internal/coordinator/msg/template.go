@@ -54,7 +54,7 @@ type Template struct {
 
 // Fill copies the template's settings and defaults into a specification.
 func (t Template) Fill(s *gang.Spec) {
-	s.Estimate = cmp.Or(s.Estimate, t.Estimate)
+	s.LearnEstimate(t.Estimate)
 	s.ReadyTimeout = t.ReadyTimeout
 	s.MemberNeed = t.MemberNeed(s)
 

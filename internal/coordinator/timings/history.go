@@ -139,7 +139,7 @@ func (h *History) WithEstimates(spec *gang.Spec) *gang.Spec {
 		return spec
 	}
 	out := *spec
-	out.Estimate = cmp.Or(out.Estimate, h.Estimate(r.Class))
+	out.LearnEstimate(h.Estimate(r.Class))
 	if spec.Checkpoint != nil {
 		c := *spec.Checkpoint
 		c.Cost = cmp.Or(c.Cost, r.saveCost().Truncate(time.Second))

@@ -190,8 +190,9 @@ func (d *Draft) Attributes() []Attribute {
 		{Name: "estimate", Set: decode.Into(&s.Estimate, decode.Duration),
 			Default: "the template's `gangd_estimate`, else learned, else its own `max_run`, else 10 minutes",
 			Doc: "The expected run time, which [reservations and backfill](../internals/scheduling.md#reservations-and-backfill) rely " +
-				"on. A gang that is past its estimate and older than 15 minutes is expected to run as long again. If it backfilled or took " +
-				"a turn, it [yields](../start/tiers.md) 15 minutes after its estimate, even without a checkpoint."},
+				"on. A gang that is past its estimate and older than 15 minutes is expected to run as long again. If you set it, the gang " +
+				"may backfill or take a turn, and then [yields](../start/tiers.md) 15 minutes after its estimate, even without a checkpoint. " +
+				"A default estimate never costs more than a trial run of 14 minutes."},
 		{Name: "max_run", Scenario: true, Set: decode.Into(&s.MaxRun, decode.Duration), Default: "the tier's `default_max_run`, or else unlimited",
 			Doc: "Fails the gang when its run time, summed over all attempts, reaches this limit."},
 		{Name: InfraRetries, Form: Integer, Scenario: true, Set: decode.Into(&s.InfraRetries, decode.Int), Default: "3",

@@ -72,6 +72,8 @@ type Stop struct {
 	Optional bool `json:"optional,omitempty"`
 	// OnLoan is set if the attempt ran on GPUs that it had borrowed from a pending gang, and the loan is due.
 	OnLoan bool `json:"on_loan,omitempty"`
+	// Trial is set if that loan was a trial run (TrialRun). The gang that For names then need not start at once.
+	Trial bool `json:"trial,omitempty"`
 	// By is the end of the grace period.
 	By time.Time `json:"by,omitzero"`
 }

@@ -27,7 +27,15 @@ func EstimateOf(s *gang.Spec, done time.Duration) time.Duration {
 
 // StatedEstimate returns a gang's estimate, or else its max_run, or else the default.
 func StatedEstimate(s *gang.Spec) time.Duration {
-	return cmp.Or(s.Estimate, s.MaxRun, DefaultEstimate)
+	return cmp.Or(s.ExpectedRun(), DefaultEstimate)
+}
+
+// UnestimatedRun returns the longest that a gang can run if its owner gave no estimate, and 0 otherwise.
+func UnestimatedRun(s *gang.Spec) time.Duration {
+	if s.Estimate > 0 && !s.LearnedEstimate {
+		return 0
+	}
+	return cmp.Or(s.MaxRun, MaxEstimate)
 }
 
 // ExtendByAge extends the estimate of a gang that has run far beyond it. Run times are heavy-tailed, so such a gang

@@ -10,6 +10,10 @@ import (
 // by the same amount.
 const MaxWait = 15 * time.Minute
 
+// TrialRun is how long a gang may run on borrowed GPUs on the strength of an estimate that its owner never gave. It
+// keeps the work that the gang can lose below MaxWait.
+const TrialRun = MaxWait - time.Minute
+
 // MaxDrain is the longest that GPUs are kept idle while a gang waits for the rest of its GPUs. It applies to a gang
 // under review, and to a gang that goes ahead of higher tiers.
 const MaxDrain = 30 * time.Minute

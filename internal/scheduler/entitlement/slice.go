@@ -26,8 +26,10 @@ func Slice(pending *state.Pending) time.Duration {
 // GainsByOvertaking reports whether a gang would make progress by going ahead of the higher tiers. A gang beyond its
 // tier's min_share is protected for only one slice, so it must be able to end or save in that time.
 func (rules Rules) GainsByOvertaking(pending *state.Pending) bool {
-	return float64(contract.FewestGPUs(pending.Spec)) <= rules.Shortfall(pending.Tier) ||
-		rules.Engine.Config.Policy.Checkpoints(pending.Spec) || pending.Estimate-pending.Done <= contract.MaxWait
+	if float64(contract.FewestGPUs(pending.Spec)) <= rules.Shortfall(pending.Tier) || rules.Engine.Config.Policy.Checkpoints(pending.Spec) {
+		return true
+	}
+	return pending.MayTry() || max(pending.Estimate-pending.Done, contract.UnestimatedRun(pending.Spec)) <= contract.MaxWait
 }
 
 // paidSlice returns the run time that a start on credit pays for: a slice if the gang can checkpoint, and otherwise

@@ -182,7 +182,7 @@ func (ex *Explainer) blocker(pending *state.Pending) gang.ID {
 		for _, size := range pending.Sizes {
 			if placed := ex.e.Placer.Place(pending.Timing(ex.e.Now), size); placed != nil && ex.blockers[c] == "" {
 				placed.End = reservation.Never
-				ex.blockers[c] = ex.e.ObstacleTo(placed).By
+				ex.blockers[c] = ex.e.ObstacleTo(placement.Timing{}, placed).By
 			}
 		}
 	}
@@ -207,7 +207,7 @@ func (ex *Explainer) detail(pending *state.Pending) string {
 	case client.WaitVictims:
 		return preempt.ExplainPlan(pending.Plan, ex.now)
 	case client.WaitReserved:
-		return reserve.ExplainReserved(e)
+		return reserve.ExplainReserved(e, pending)
 	case client.WaitWarmLane:
 		return place.ExplainWarmLane(pending)
 	case client.WaitGPUModel:

@@ -51,8 +51,19 @@ type Timing struct {
 	// Wake replaces Load on lanes that have the model parked.
 	Wake time.Duration
 	// Work is the remaining run time at the preferred size and speed 1.
-	Work  time.Duration
-	Speed map[string]float64 // relative speed, keyed by GPU model; 1 if absent
+	Work time.Duration
+	// Assumed is the run time that reservations must allow for if that is longer than Work, or 0.
+	Assumed time.Duration
+	Speed   map[string]float64 // relative speed, keyed by GPU model; 1 if absent
+}
+
+// AssumedEnd returns the time, in Unix nanoseconds, before which a gang with the expected end would be in the way of
+// a reservation.
+func (t Timing) AssumedEnd(end int64) int64 {
+	if t.Assumed == 0 {
+		return end
+	}
+	return max(end, t.Now.Add(t.Startup(false)+t.Assumed).UnixNano())
 }
 
 // Size is one of the sizes at which a gang can run. Slower is its run time as a multiple of the run time at

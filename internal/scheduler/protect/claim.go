@@ -146,7 +146,9 @@ func (c *Claim) ownsLower(r *state.Run) bool {
 }
 
 // isShort reports whether the gang is expected to be so short that it may take a turn immediately.
-func (c *Claim) isShort() bool { return c.Gang.MinRunTime <= contract.MaxDrain && !c.Gang.Spec.Pinned }
+func (c *Claim) isShort() bool {
+	return turnRun(&c.Engine.Config, c.Gang) <= contract.MaxDrain && !c.Gang.Spec.Pinned
+}
 
 // ByTierOnly reports whether the gang may preempt only lower tiers. It then has the same possible victims as any
 // other such gang of its tier.

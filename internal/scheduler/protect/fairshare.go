@@ -1,6 +1,8 @@
 package protect
 
 import (
+	"time"
+
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/contract"
@@ -11,7 +13,7 @@ import (
 
 const (
 	explainShare  = "has an owner that is not above its fair share, or whose turn is not over"
-	explainNoTurn = "has an owner that would fall below its fair share, and this gang cannot save or end within four hours, so it gets a turn only once its tenant is owed its whole run"
+	explainNoTurn = "has an owner that would fall below its fair share, and this gang has neither checkpoints nor an estimate or max_run of up to four hours, so it gets a turn only once its tenant is owed its whole run"
 )
 
 // protectFairShare applies the fair-share rule between two owners (tenants or organizations) in one tier.
@@ -63,6 +65,20 @@ func MayTakeTurn(e *state.Engine, pending *state.Pending) bool {
 	if CanBeReclaimed(&e.Config, pending) {
 		return true
 	}
-	owed := -pending.Tenant.Debt().GPUSeconds >= float64(pending.FewestGPUs())*pending.MinRunTime.Seconds()
-	return !pending.Spec.Pinned && (owed || pending.MinRunTime <= contract.LongestTurn+contract.MaxWait)
+	run := turnRun(&e.Config, pending)
+	owed := -pending.Tenant.Debt().GPUSeconds >= float64(pending.FewestGPUs())*run.Seconds()
+	return !pending.Spec.Pinned && (owed || run <= contract.LongestTurn+contract.MaxWait)
+}
+
+// unknownTurn is the run time that is assumed for the turn of a gang that could run indefinitely. It is finite so
+// that such a gang does not wait forever.
+const unknownTurn = 7 * 24 * time.Hour
+
+// turnRun returns how long a gang would keep the GPUs of a turn. Unlike backfill, a turn can be a trial run on the
+// default estimate. Otherwise a command of one minute could wait for weeks behind another tenant's training.
+func turnRun(c *contract.Config, pending *state.Pending) time.Duration {
+	if pending.MayTry() {
+		return pending.MinRunTime
+	}
+	return max(pending.MinRunTime, min(AssumedRun(c, pending), unknownTurn))
 }

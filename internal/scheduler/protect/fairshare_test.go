@@ -20,9 +20,9 @@ func TestFairShare_ReclaimsWithinATier(t *testing.T) {
 		"off":             {`reclaim = "none"`, Saves, 0},
 		"within min_run":  {`min_run = "20h"`, Saves, 0},
 		"not preemptible": {"", Saves + ";" + Pinned, 0},
-		"never saved":     {"", neverSaved, 0},
-		"checkpointable":  {`reclaim = "checkpointable"`, neverSaved, 1},
-		"cannot save":     {`reclaim = "checkpointable"`, "", 0},
+		"never saved":     {"", neverSaved, 1},
+		"checkpointed":    {`reclaim = "checkpointed"`, neverSaved, 0},
+		"cannot save":     {"", "", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			AtScales(t, Uniform, func(t *testing.T, s *Situation) {

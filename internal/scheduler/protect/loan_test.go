@@ -52,7 +52,7 @@ func TestLoan_BorrowerWithoutCheckpointsIsStoppedOnlyForAGangThatItOvertook(t *t
 			}
 			s.Gang("obstacle", "red", 8, 0, 2*Day, c.obstacle)
 			s.Gang("lender", "blue", 64, time.Minute, time.Hour)
-			s.Gang("backfill", "green", 56, 2*time.Minute, 12*time.Hour, NoEstimate)
+			s.Gang("backfill", "green", 56, 2*time.Minute, 12*time.Hour, Estimate(10*time.Minute))
 			s.Gang("late", "yellow", 1, c.arrives, time.Minute, c.tier)
 			s.Run(t, Day).LosesNothing()
 		})
@@ -73,7 +73,7 @@ func TestLoan_GuaranteeDestroysNoWorkOfAHigherTier(t *testing.T) {
 	s.Block("tenant blue", "guaranteed = 48")
 	s.Gang("obstacle", "red", 32, 0, 10*time.Hour)
 	s.Gang("owner", "blue", 48, time.Minute, time.Hour, Background)
-	s.Gang("session", "green", 32, 2*time.Minute, 12*time.Hour, Interactive, NoEstimate)
+	s.Gang("session", "green", 32, 2*time.Minute, 12*time.Hour, Interactive, Estimate(10*time.Minute))
 	s.Run(t, Day).LosesNothing()
 }
 
@@ -90,7 +90,7 @@ func TestLoan_EndsWithItsLender(t *testing.T) {
 	s := OnNodes(8)
 	s.Gang("obstacle", "red", 8, 0, 2*Day)
 	s.Gang("lender", "red", 64, time.Minute, time.Hour)
-	s.Gang("backfill", "red", 56, 2*time.Minute, 12*time.Hour, NoEstimate)
+	s.Gang("backfill", "red", 56, 2*time.Minute, 12*time.Hour, Estimate(10*time.Minute))
 	s.Gang("later", "red", 56, 3*time.Minute, Week)
 	s.Block("event", `at = "5h2m"; kind = "cancel"; gang = "lender"`)
 	s.Run(t, Day).FinishesWithin("backfill", 12*time.Hour)

@@ -55,7 +55,7 @@ func MinRunOf(c *contract.Config, pending *state.Pending) time.Duration {
 
 // MinHoldTime returns how long a gang would hold its GPUs until it ends or can be reclaimed.
 func MinHoldTime(c *contract.Config, pending *state.Pending) time.Duration {
-	whole := pending.Timing(time.Time{}).Startup(false) + pending.MinRunTime
+	whole := pending.Timing(time.Time{}).Startup(false) + max(pending.MinRunTime, BackfillRun(c, pending))
 	if CanBeReclaimed(c, pending) {
 		return min(whole, MinRunOf(c, pending))
 	}

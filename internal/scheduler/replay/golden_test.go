@@ -41,6 +41,7 @@ func TestRecording_RoundTrip(t *testing.T) {
 	var steps []byte
 	files := map[string][]byte{"new parking": parking(t), "new late node": lateNode(t), "new moves": moves(t), "new loans": loans(t), "released revision 2": []byte(releasedRecording(t, "revision2"))}
 	files["new uploads"] = uploads(t)
+	files["new trial"] = trial(t)
 	for name, record := range recordings {
 		files["released "+name] = []byte(releasedRecording(t, name))
 		files["new "+name] = record(t)
@@ -392,6 +393,7 @@ func withModels(t *testing.T, policy scheduler.Policy) []byte {
 		g.Spec.Model = "wan"
 		g.Spec.RunAs = "acme"
 		g.Spec.DefaultMaxRun = true
+		g.Spec.LearnedEstimate = true
 		g.Spec.Timeouts = gang.HangTimeouts{Start: time.Hour, Step: time.Minute, Finish: time.Hour}
 		retain := time.Hour
 		g.Spec.Checkpoint = &gang.Checkpoint{StallTimeout: time.Minute, Retain: &retain, ResumeFrom: "earlier-00000000"}
@@ -477,6 +479,24 @@ func moves(t *testing.T) []byte {
 	if !bytes.Contains(rec.out.Bytes(), []byte(`"cause":"moved"`)) {
 		t.Error("no gang was moved")
 	}
+	return rec.out.Bytes()
+}
+
+// trial returns a recording in which a gang backfills on a learned estimate, and outlasts its trial run.
+func trial(t *testing.T) []byte {
+	rules := reclaiming(rules)
+	rules.Levels = []string{"spine", "leaf"}
+	rules.Tiers = []scheduler.Tier{{Name: "low"}}
+	long := func(g *scheduler.Gang) { g.Spec.Estimate = 24 * time.Hour }
+	learned := func(g *scheduler.Gang) {
+		g.Spec.Estimate = time.Minute
+		g.Spec.LearnedEstimate = true
+	}
+	rec := &recorder{t: t, e: scheduler.New(rules), at: noon}
+	rec.apply(time.Second, twoGPUs("n1", "l0", nil),
+		newSubmit("g", 1, "low", "t", 1, long), newSubmit("wide", 2, "low", "t", 2, long), newSubmit("h", 3, "low", "t", 1, learned))
+	rec.startRecording(rules, rec.e.Snapshot())
+	rec.apply(scheduler.TrialRun, scheduler.Tick{})
 	return rec.out.Bytes()
 }
 

@@ -90,7 +90,9 @@ func (cal *Calendar) Earliest(t placement.Timing, sizes []placement.Size, last *
 			}
 		})
 	}
-	cal.tryGaps(t, sizes, &best)
+	if t.Assumed == 0 { // Otherwise the gang could not start in a gap that only fits its estimate.
+		cal.tryGaps(t, sizes, &best)
+	}
 	if best.domain == nil {
 		return nil
 	}

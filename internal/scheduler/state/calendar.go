@@ -26,9 +26,9 @@ func (e *Engine) HideUnavailable(until int64) {
 }
 
 // ObstacleTo returns the reservation or maintenance window in the way of a placement, if any.
-func (e *Engine) ObstacleTo(placed *placement.Result) Obstacle {
+func (e *Engine) ObstacleTo(t placement.Timing, placed *placement.Result) Obstacle {
 	holds := e.Calendar.HoldsOf(placed.Members)
-	if r := e.Calendar.Conflict(placed.Size.Need, holds, placed.End); r != nil {
+	if r := e.Calendar.Conflict(placed.Size.Need, holds, t.AssumedEnd(placed.End)); r != nil {
 		return Obstacle{client.WaitReserved, r.Owner}
 	}
 	if reservation.HitsWindow(holds, placed.End) {

@@ -11,7 +11,7 @@ import (
 const OverdueStopExtension = time.Second
 
 // ExtendEndPast returns an expected end after now, and extends the run's estimate as far as needed. A stopping run
-// keeps its estimate, and is expected to end after OverdueStopExtension.
+// keeps its estimate, and is expected to end after OverdueStopExtension. A trial run is expected to end by TrialEnd.
 func (r *Run) ExtendEndPast(now time.Time) time.Time {
 	if r.Stop != nil {
 		return now.Add(OverdueStopExtension)
@@ -26,6 +26,9 @@ func (r *Run) ExtendEndPast(now time.Time) time.Time {
 		}
 		r.Estimate = next
 		r.EstimateFromProgress = false
+	}
+	if r.Loan.Trial {
+		return Earlier(r.ExpectedEnd(), Later(r.TrialEnd(), now.Add(time.Nanosecond)))
 	}
 	return r.ExpectedEnd()
 }
@@ -44,8 +47,7 @@ func (r *Run) EndIsGuessed(now time.Time) bool {
 	if r.EstimateFromProgress || r.Stop != nil {
 		return false
 	}
-	noStatedEstimate := r.Spec.Estimate == 0 && r.Spec.MaxRun == 0
-	return noStatedEstimate || r.Overran(now)
+	return r.Spec.ExpectedRun() == 0 || r.Overran(now)
 }
 
 // Overran reports whether a run has exceeded its stated estimate.
@@ -67,4 +69,26 @@ func (e *Engine) ExtendGuessedEnds() {
 			e.Step.RecordOverrun(r)
 		}
 	}
+}
+
+// longestTried is the longest expected run time with which a gang gets a trial run. It leaves a margin below
+// contract.TrialRun, because a learned estimate is only a median.
+const longestTried = 10 * time.Minute
+
+// MayTry reports whether a gang is expected to end within a trial run, at any of its sizes and speeds. A gang that has
+// outlasted one trial run gets no other.
+func (p *Pending) MayTry() bool {
+	run := max(p.Estimate-p.Done, p.Lost)
+	if !p.Spec.LearnedEstimate {
+		return run <= longestTried // The default estimate does not depend on the GPUs.
+	}
+	slower := 0.0
+	for i := range p.Sizes {
+		slower = max(slower, p.Sizes[i].Slower)
+	}
+	speed := 1.0
+	for _, s := range p.Shape.Speed {
+		speed = min(speed, s)
+	}
+	return float64(run)*slower/speed <= float64(longestTried)
 }

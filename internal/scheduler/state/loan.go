@@ -21,11 +21,16 @@ type Loan struct {
 	Due time.Time `json:"due,omitzero"`
 	// Backfill is set if the run may also be stopped before Due, as soon as it has had its minimum run and can save.
 	Backfill bool `json:"backfill,omitempty"`
+	// Trial is set if the loan rests on an estimate that the run's owner never gave. The run is stopped at TrialEnd.
+	Trial bool `json:"trial,omitempty"`
 	// Until is when reservations expect the GPUs back. It is zero if they expect the run to end first.
 	Until time.Time `json:"until,omitzero"`
 	// Missed counts the review periods in which a reservation was due but could not take the GPUs back.
 	Missed int `json:"missed,omitempty"`
 }
+
+// TrialEnd returns when a trial run ends.
+func (r *Run) TrialEnd() time.Time { return r.Ready.Add(contract.TrialRun) }
 
 // FreeAt returns when reservations expect a run's GPUs to be free.
 func (r *Run) FreeAt() time.Time {

@@ -83,6 +83,15 @@ func (p *Pending) ComputeMinRunTime() time.Duration {
 	return shortest
 }
 
+// minBackfillRun returns a lower bound on the run time that a gang must have before a reservation in order to backfill
+// on it. It covers the common case of protect.BackfillRun, so that a search can skip such gangs quickly.
+func (p *Pending) minBackfillRun(c *contract.Config) time.Duration {
+	if p.Spec.Estimate == 0 && p.Spec.Checkpoint == nil && c.Displaces() {
+		return max(p.MinRunTime, contract.UnestimatedRun(p.Spec))
+	}
+	return p.MinRunTime
+}
+
 // Timing describes the remaining work for a start at now, on any nodes that the gang may take.
 func (p *Pending) Timing(now time.Time) placement.Timing {
 	t := p.TimingAtHome(now)

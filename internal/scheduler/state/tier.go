@@ -123,7 +123,7 @@ func (t *Tier) Insert(pending *Pending) {
 		c.Subqueues = slices.Insert(c.Subqueues, at, &Subqueue{Class: c, Tenant: pending.Tenant})
 	}
 	pending.Subqueue = c.Subqueues[at]
-	pending.Subqueue.Insert(pending.Seq, pending, pending.MinRunTime)
+	pending.Subqueue.Insert(pending.Seq, pending, pending.minBackfillRun(t.QuotaHolds.Config))
 	c.Insert(pending.Seq, pending, pending.MinRunTime)
 	c.RequestedGPUs += pending.requestedGPUs()
 	pending.Subqueue.RequestedGPUs += pending.requestedGPUs()

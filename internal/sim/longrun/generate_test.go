@@ -39,7 +39,7 @@ const (
 )
 
 // workload is a month on a mixed cluster with outages. Its gangs save quickly, slowly or never, and their
-// estimates are true, false or missing.
+// estimates are true, false, learned or missing.
 type workload struct {
 	Scenario
 	random    *rand.Rand
@@ -150,9 +150,10 @@ func (w *workload) submit(tenant string, at time.Duration, widest int, longest t
 	cheapCheckpoint := Checkpoint(w.between(5*time.Minute, time.Hour), w.between(2*time.Second, 30*time.Second), w.between(5*time.Second, 2*time.Minute))
 	slowCheckpoint := Checkpoint(w.between(time.Hour, 6*time.Hour), w.between(2*time.Minute, 20*time.Minute), w.between(time.Minute, 10*time.Minute))
 	checkpoint := w.pick(cheapCheckpoint, cheapCheckpoint, cheapCheckpoint, cheapCheckpoint, slowCheckpoint, "")
-	tooShort := fmt.Sprintf("estimate = %q", w.between(time.Second, duration))
-	tooLong := fmt.Sprintf("estimate = %q", w.between(duration, 10*duration))
-	estimate := w.pick("", "", NoEstimate, NoEstimate, tooShort, tooLong)
+	short := w.between(time.Second, duration)
+	tooShort := Estimate(short)
+	tooLong := Estimate(w.between(duration, 10*duration))
+	estimate := w.pick("", "", NoEstimate, Learned(short), tooShort, tooLong)
 	falseEstimate := w.pick(NoEstimate, tooShort, tooShort, tooLong)
 	if tenant == busyTenant(0) {
 		estimate = ""

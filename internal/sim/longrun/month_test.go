@@ -36,6 +36,7 @@ func TestMonth_Properties(t *testing.T) {
 					h.checkIdleGPUs()
 					h.checkNewcomers(w.weights)
 					h.checkOverhead()
+					h.checkGuesses()
 					histories[b] = h
 				})
 			}
@@ -218,5 +219,21 @@ func (h *historyChecker) checkOverhead() {
 	h.t.Logf("%d reclaims and %d moves cost %.2f%% of the allocated GPU time", stops-h.Summary.Moves, h.Summary.Moves, 100*share)
 	if share >= 0.05 {
 		h.t.Error("overhead: reclaims and moves cost at least 5 percent of the allocated GPU time, want less")
+	}
+}
+
+// checkGuesses fails the test if a gang whose owner gave no estimate loses 15 minutes of work to a gang that has
+// neither a higher tier nor a guarantee.
+func (h *historyChecker) checkGuesses() {
+	for _, a := range h.Attempts {
+		g := a.Gang
+		guessed := g.Spec.Estimate == 0 || g.Spec.LearnedEstimate
+		if !guessed || a.Cause != scheduler.Preempted || tierIndex(a.Preemptor) < tierIndex(g) || hasGuarantee(a.Preemptor) {
+			continue
+		}
+		if lost := time.Duration(float64(a.Lost) / float64(a.GPUs) * float64(time.Second)); lost >= 15*time.Minute {
+			h.t.Errorf("guess: %s lost %s of work to %s at %s", g.ID, lost.Round(time.Second), a.Preemptor.ID, a.To)
+			return
+		}
 	}
 }

@@ -57,6 +57,9 @@ func Checkpoint(every, cost, restore time.Duration) string {
 	return fmt.Sprintf("checkpoint {; every = %q; cost = %q; restore = %q; }", every, cost, restore)
 }
 
+// Learned returns the attributes of a gang whose owner gives no estimate, and for which d has been learned.
+func Learned(d time.Duration) string { return fmt.Sprintf("%s; learned_estimate = %q", NoEstimate, d) }
+
 // Estimate returns the attribute with which a gang states a run time other than its true one.
 func Estimate(d time.Duration) string { return fmt.Sprintf("estimate = %q", d) }
 

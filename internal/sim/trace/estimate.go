@@ -39,11 +39,11 @@ func NewEstimator(name string) (sim.Estimator, error) {
 type scaledEstimator float64
 
 // Estimate is part of sim.Estimator.
-func (f scaledEstimator) Estimate(g *config.ScenarioGang) time.Duration {
+func (f scaledEstimator) Estimate(g *config.ScenarioGang) (estimate time.Duration, learned bool) {
 	if f == 0 {
-		return 0
+		return 0, false
 	}
-	return max(time.Duration(math.Round(float64(g.Duration)*float64(f))), time.Millisecond)
+	return max(time.Duration(math.Round(float64(g.Duration)*float64(f))), time.Millisecond), false
 }
 
 // Finished is part of sim.Estimator.
@@ -67,8 +67,6 @@ const (
 	minSamples = 5
 	// maxSamples is the number of recent run times that a class keeps.
 	maxSamples = 101
-	// fallbackEstimate is the estimate until at least one class has minSamples run times.
-	fallbackEstimate = 10 * time.Minute
 )
 
 func newClassMedian() *classMedian { return &classMedian{make(map[class]*history)} }
@@ -79,13 +77,13 @@ func classesOf(g *config.ScenarioGang) [4]class {
 }
 
 // Estimate is part of sim.Estimator.
-func (c *classMedian) Estimate(g *config.ScenarioGang) time.Duration {
+func (c *classMedian) Estimate(g *config.ScenarioGang) (estimate time.Duration, learned bool) {
 	for _, k := range classesOf(g) {
 		if h := c.finished[k]; h != nil && len(h.sorted) >= minSamples {
-			return h.sorted[len(h.sorted)/2]
+			return h.sorted[len(h.sorted)/2], true
 		}
 	}
-	return fallbackEstimate
+	return 0, false
 }
 
 // Finished is part of sim.Estimator.

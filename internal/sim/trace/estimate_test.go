@@ -22,12 +22,12 @@ func TestClassMedian_UsesTheNarrowestClassWithEnoughSamples(t *testing.T) {
 	c := newClassMedian()
 	expect := func(what string, g *config.ScenarioGang, minutes float64) {
 		t.Helper()
-		if got := c.Estimate(g); got != time.Duration(minutes*float64(time.Minute)) {
+		if got, _ := c.Estimate(g); got != time.Duration(minutes*float64(time.Minute)) {
 			t.Errorf("%s: estimate = %s, want %g minutes", what, got, minutes)
 		}
 	}
 	a := gangOfClass("a", "production", 8, 999)
-	expect("no gang has finished", a, 10)
+	expect("no gang has finished", a, 0)
 	for i := range 4 {
 		c.Finished(gangOfClass("b", "background", 1, float64(1+i)))
 	}
@@ -74,7 +74,7 @@ func TestNewEstimator_ParsesNames(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := e.Estimate(g); got != want {
+		if got, _ := e.Estimate(g); got != want {
 			t.Errorf("%s: estimate = %s, want %s", name, got, want)
 		}
 	}
@@ -125,14 +125,17 @@ func TestClassMedian_UsesOnlyFinishedGangs(t *testing.T) {
 	if !slices.Equal(one, other) {
 		t.Errorf("estimates changed from %v to %v when the unfinished gangs ran longer", one, other)
 	}
-	if one[0] != fallbackEstimate || one[11] != time.Minute {
-		t.Errorf("the first and last estimates are %s and %s, want the fallback and 1m", one[0], one[11])
+	if one[0] != 0 || one[11] != time.Minute {
+		t.Errorf("the first and last estimates are %s and %s, want none and 1m", one[0], one[11])
 	}
 }
 
 func TestNewEstimator_None(t *testing.T) {
 	e, err := NewEstimator("none")
-	if err != nil || e.Estimate(&config.ScenarioGang{Duration: time.Hour}) != 0 {
-		t.Errorf("got %v, %v; want no estimate", e, err)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, _ := e.Estimate(&config.ScenarioGang{Duration: time.Hour}); got != 0 {
+		t.Errorf("got %s, want no estimate", got)
 	}
 }

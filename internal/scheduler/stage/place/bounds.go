@@ -12,26 +12,26 @@ import (
 )
 
 // LongestRun returns an upper bound on the run time of a gang that can start now at a size, on any lanes. It is
-// negative if no such gang can start.
-func LongestRun(e *state.Engine, rules *EvictionRules, size placement.Size) time.Duration {
+// negative if no such gang can start. hide marks the GPUs that are unavailable before a time as allocated.
+func LongestRun(e *state.Engine, rules *EvictionRules, size placement.Size, hide func(until int64)) time.Duration {
 	if !e.Placer.HasNodes(&size.Request) {
 		return -1
 	}
 	if !rules.shape.LoadMatters {
-		return fitsFor(e, &size)
+		return fitsFor(e, &size, hide)
 	}
 	warm := size
 	warm.Warm = rules.shape.Lane
-	longest := fitsFor(e, &warm)
+	longest := fitsFor(e, &warm, hide)
 	if own, others := FreeGPUs(e, rules, &size); others == 0 || own+others < size.GPUs() {
 		return longest
 	}
 	defer e.Cluster.Rollback(e.Cluster.Mark())
 	rules.HideForbidden(&size)
 	if parked, possible := OnParked.Restrict(e.Cluster, rules.shape, size); possible {
-		longest = max(longest, fitsFor(e, &parked)-rules.shape.Wake)
+		longest = max(longest, fitsFor(e, &parked, hide)-rules.shape.Wake)
 	}
-	return max(longest, fitsFor(e, &size)-rules.shape.Load)
+	return max(longest, fitsFor(e, &size, hide)-rules.shape.Load)
 }
 
 // FreeGPUs counts the free GPUs that a gang may take. own counts those in warm lanes of its own model and width, and
@@ -51,14 +51,14 @@ func FreeGPUs(e *state.Engine, rules *EvictionRules, size *placement.Size) (own,
 
 // fitsFor returns for how long a size fits on the free GPUs before reservations and windows take too many of them. It
 // is negative if the size does not fit now.
-func fitsFor(e *state.Engine, size *placement.Size) time.Duration {
+func fitsFor(e *state.Engine, size *placement.Size, hide func(until int64)) time.Duration {
 	if !e.Shapes.Fits(size) {
 		return -1
 	}
 	starts := reservationStarts(e)
 	at := sort.Search(len(starts)-1, func(i int) bool {
 		defer e.Cluster.Rollback(e.Cluster.Mark())
-		e.HideUnavailable(starts[i] + 1)
+		hide(starts[i] + 1)
 		return !e.Shapes.Fits(size)
 	})
 	return time.Duration(starts[at] - e.Now.UnixNano())

@@ -7,6 +7,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/protect"
 	"github.com/gangd/gangd/internal/scheduler/stage/admit"
 	"github.com/gangd/gangd/internal/scheduler/stage/order"
 	"github.com/gangd/gangd/internal/scheduler/state"
@@ -64,6 +65,7 @@ func NewChooser(p *order.Pass, pending *state.Pending, phase state.Phase) *Choos
 		c.Evictions.timeAsHead = pending.TimeAsHead
 	}
 	c.pricing = newPricing(p.Engine, pending, &c.Evictions)
+	c.Timing.Assumed = protect.BackfillRun(&p.Engine.Config, pending)
 	c.DoubtsWait = c.doubtsReservation()
 	return c
 }

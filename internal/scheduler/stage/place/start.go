@@ -91,19 +91,21 @@ func (c *Chooser) fit(size placement.Size) *placement.Result {
 // fitWith is fit with an explicit timing. It also returns the obstacle to the best placement, if there is one.
 func (c *Chooser) fitWith(t placement.Timing, size placement.Size) (*placement.Result, state.Obstacle) {
 	e := c.Engine
+	t.Assumed = c.Timing.Assumed
 	placed := e.Placer.Place(t, size)
 	if placed == nil {
 		return nil, state.Obstacle{}
 	}
-	obstacle := e.ObstacleTo(placed)
+	obstacle := e.ObstacleTo(t, placed)
 	if obstacle.Code == "" {
 		return placed, obstacle
 	}
 	mark := e.Cluster.Mark()
-	e.HideUnavailable(placed.End)
+	e.Calendar.HideReserved(t.AssumedEnd(placed.End))
+	e.Calendar.HideWindows(placed.End)
 	placed = e.Placer.Place(t, size)
 	e.Cluster.Rollback(mark)
-	if placed == nil || e.ObstacleTo(placed).Code != "" {
+	if placed == nil || e.ObstacleTo(t, placed).Code != "" {
 		return nil, obstacle
 	}
 	return placed, obstacle

@@ -4,14 +4,15 @@ import (
 	"math"
 	"time"
 
+	"github.com/gangd/gangd/internal/scheduler/protect"
 	"github.com/gangd/gangd/internal/scheduler/stage/place"
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
 // backfillBounds holds upper bounds for the gangs of one shape and tier. They rule out most backfill without a search.
 type backfillBounds struct {
-	// runTimes holds the longest run time with which a gang might start, for each of the shape's sizes. longest is
-	// their maximum. A negative time means that no gang can start.
+	// runTimes holds the longest run time with which a gang might start, for each of the shape's sizes. A negative
+	// time means that no gang can start. longest is their maximum if only reservations count, and not windows.
 	runTimes []time.Duration
 	longest  time.Duration
 	preempts bool
@@ -31,8 +32,11 @@ func backfillBoundsOf(e *state.Engine, class *state.ShapeClass) *backfillBounds 
 		rules := place.BackfillEvictionRules(e, class.Tier, s)
 		bounds := &backfillBounds{longest: -1, runTimes: make([]time.Duration, len(s.Sizes))}
 		for i := range s.Sizes {
-			bounds.runTimes[i] = place.LongestRun(e, &rules, s.Sizes[i])
+			bounds.runTimes[i] = place.LongestRun(e, &rules, s.Sizes[i], e.HideUnavailable)
 			bounds.longest = max(bounds.longest, bounds.runTimes[i])
+			if len(e.Windows.Planned) > 0 && bounds.runTimes[i] >= 0 {
+				bounds.longest = max(bounds.longest, place.LongestRun(e, &rules, s.Sizes[i], e.Calendar.HideReserved))
+			}
 			bounds.preempts = bounds.preempts || hasVictims(e, &rules, &s.Sizes[i])
 		}
 		return bounds
@@ -52,9 +56,10 @@ func MayBackfill(e *state.Engine, pending *state.Pending) bool {
 	if e.Cache.Off {
 		return true
 	}
-	for i, limit := range backfillBoundsOf(e, pending.Subqueue.Class).runTimes {
+	bounds := backfillBoundsOf(e, pending.Subqueue.Class)
+	for i, limit := range bounds.runTimes {
 		if pending.MinRunTimeAt(&pending.Sizes[i]) <= limit {
-			return true
+			return protect.BackfillRun(&e.Config, pending) <= bounds.longest
 		}
 	}
 	return false

@@ -22,7 +22,7 @@ func Begin(p *order.Pass, pending *state.Pending, o *place.Option, phase state.P
 	grace := protect.Grace(pending.Tier)
 	end := e.TimeAt(o.Target.End)
 	claim := protect.Claim{Engine: e, Gang: pending, GPUs: o.Target.Size.GPUs()}
-	plan := &state.Plan{Owner: pending.ID, Phase: phase, Loan: reserve.LoanFor(p, pending, o.Target), Target: o.Target, Holds: o.Holds, CreatedAt: e.Now, Tenant: pending.Tenant, AddedGPUs: o.Target.Size.GPUs()}
+	plan := &state.Plan{Owner: pending.ID, Phase: phase, Loan: reserve.LoanFor(p, pending, o.Target, phase), Target: o.Target, Holds: o.Holds, CreatedAt: e.Now, Tenant: pending.Tenant, AddedGPUs: o.Target.Size.GPUs()}
 	for _, v := range o.Victims {
 		plan.Victims = append(plan.Victims, v.Run)
 		grace = max(grace, v.Grace)
@@ -35,7 +35,7 @@ func Begin(p *order.Pass, pending *state.Pending, o *place.Option, phase state.P
 		}
 		// Within a tier, a gang that can be reclaimed needs no loan, because fair share ends its turn.
 		if plan.Loan.Lender == "" && (v.Tier != pending.Tier || !protect.CanBeReclaimed(&e.Config, pending)) {
-			plan.Loan = reserve.TurnFrom(v.ID, end)
+			plan.Loan = reserve.TurnFrom(e, v.ID, pending, end)
 		}
 	}
 	plan.GraceEnd = e.Now.Add(grace)

@@ -259,9 +259,9 @@ func (s *victimSearch) search(candidates []preemption.Candidate, domains func(mo
 		s.Evictions.HideForbidden(size)
 	}
 	end := e.Shapes.LatestEnd(s.Timing, size, protect.Grace(s.Gang.Tier))
-	yields := end
+	yields := s.Timing.AssumedEnd(end)
 	if reserve.MayBorrow(s.Chooser) {
-		yields = min(end, e.Now.Add(protect.MinHoldTime(&e.Config, s.Gang)).UnixNano())
+		yields = min(yields, e.Now.Add(protect.MinHoldTime(&e.Config, s.Gang)).UnixNano())
 	}
 	chosen, placed, truncated := e.Selector.ChooseVictims(&preemption.Query{
 		Timing: s.Timing, Size: *size, End: end, YieldsAt: yields,
@@ -315,7 +315,9 @@ func (s *victimSearch) withinBudgets(candidates []preemption.Candidate) bool {
 func (s *victimSearch) unreservedFit() *placement.Result {
 	e := s.Engine
 	defer e.Cluster.Rollback(e.Cluster.Mark())
-	e.HideUnavailable(e.Calendar.Cutoff(e.Shapes.LatestEnd(s.Timing, &s.size, protect.Grace(s.Gang.Tier))))
+	end := e.Calendar.Cutoff(e.Shapes.LatestEnd(s.Timing, &s.size, protect.Grace(s.Gang.Tier)))
+	e.Calendar.HideReserved(s.Timing.AssumedEnd(end))
+	e.Calendar.HideWindows(end)
 	return e.Placer.Place(s.Timing, s.size)
 }
 

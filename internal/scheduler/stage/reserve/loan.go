@@ -33,28 +33,35 @@ func MayBorrow(c *place.Chooser) bool {
 }
 
 // LoanFor returns the loan under which a gang would start on a placement, given the pass's current reservations.
-func LoanFor(p *order.Pass, pending *state.Pending, placed *placement.Result) state.Loan {
+func LoanFor(p *order.Pass, pending *state.Pending, placed *placement.Result, phase state.Phase) state.Loan {
 	e := p.Engine
 	if pending.Spec.Pinned || !e.Config.Reclaims() {
 		return state.Loan{}
 	}
 	end := e.TimeAt(placed.End)
 	saves := protect.CanBeReclaimed(&e.Config, pending)
+	mayTry := pending.Spec.LearnedEstimate && pending.MayTry()
 	if l := backfillLoan(e, pending, placed); l.Lender != "" {
-		return l
+		return withoutGuess(e, pending, l, l.Until, mayTry)
 	}
 	if lender := uploadingBefore(p, pending, placed); lender != nil {
-		return state.Loan{Lender: lender.ID, Passed: []gang.ID{lender.ID}, Due: end.Add(contract.MaxWait), Backfill: true}
+		l := state.Loan{Lender: lender.ID, Passed: []gang.ID{lender.ID}, Due: end.Add(contract.MaxWait), Backfill: true}
+		return withoutGuess(e, pending, l, e.Now, mayTry)
 	}
 	if h := admit.BorrowedQuotaHold(pending, placed.Size.GPUs()); h != nil {
-		return state.Loan{Lender: h.Gang.ID, Due: state.Earlier(end, e.Now.Add(h.Window)).Add(contract.MaxWait), Backfill: true}
+		needed := e.Now.Add(h.Window)
+		l := state.Loan{Lender: h.Gang.ID, Due: state.Earlier(end, needed).Add(contract.MaxWait), Backfill: true}
+		return withoutGuess(e, pending, l, needed, mayTry)
+	}
+	if l := sliceTrial(e, pending, placed, phase); l.Lender != "" {
+		return l
 	}
 	if saves || !protect.MayTakeTurn(e, pending) {
 		return state.Loan{}
 	}
 	for _, lender := range e.Queue.Displaced {
 		if lender != pending && lender.Tier == pending.Tier && sharesGPUs(lender.Displaced.Lent, placed.Members) && admit.Runnable(e, lender) {
-			return TurnFrom(lender.ID, end)
+			return TurnFrom(e, lender.ID, pending, end)
 		}
 	}
 	return state.Loan{}
@@ -104,8 +111,9 @@ func uploadingBefore(p *order.Pass, pending *state.Pending, placed *placement.Re
 }
 
 // TurnFrom returns the loan of a gang that takes a turn from lender, and is expected to finish at end.
-func TurnFrom(lender gang.ID, end time.Time) state.Loan {
-	return state.Loan{Lender: lender, Due: end.Add(contract.MaxWait)}
+func TurnFrom(e *state.Engine, lender gang.ID, pending *state.Pending, end time.Time) state.Loan {
+	l := state.Loan{Lender: lender, Due: end.Add(contract.MaxWait)}
+	return withoutGuess(e, pending, l, e.Now, pending.MayTry())
 }
 
 func sharesGPUs(a, b gang.Placement) bool {
@@ -127,8 +135,8 @@ func PutOnLoan(e *state.Engine, r *state.Run, l state.Loan) {
 	r.Loan = l
 	if !l.Until.IsZero() {
 		r.Loan.Until = state.Later(l.Until, protect.YieldsAt(r, &e.Config, e.Now))
-		e.Runs.SetEnd(r, r.End)
 	}
+	e.Runs.Reestimate(r, e.Now)
 }
 
 // Borrow replaces a long wait with a start on reserved GPUs.

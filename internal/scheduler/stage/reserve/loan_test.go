@@ -75,15 +75,13 @@ func reservedSoon() *Scenario {
 	return s
 }
 
-func TestLoan_BackfillIsStoppedRegardlessOfItsEstimate(t *testing.T) {
-	for _, estimate := range []string{Estimate(5 * time.Minute), NoEstimate} {
-		s := reservedSoon()
-		s.Gang("backfill", "green", 8, 2*time.Minute, 12*time.Hour, estimate)
-		h := s.Run(t, Day)
-		h.StartsWithin("backfill", 0)
-		h.StartsWithin("wide", 19*time.Minute+MaxWait)
-		h.FinishesWithin("backfill", 13*time.Hour)
-	}
+func TestLoan_BackfillOnAFalseEstimateIsStopped(t *testing.T) {
+	s := reservedSoon()
+	s.Gang("backfill", "green", 8, 2*time.Minute, 12*time.Hour, Estimate(5*time.Minute))
+	h := s.Run(t, Day)
+	h.StartsWithin("backfill", 0)
+	h.StartsWithin("wide", 19*time.Minute+MaxWait)
+	h.FinishesWithin("backfill", 13*time.Hour)
 }
 
 func TestLoan_GangsThatSaveUseGPUsReservedForADistantStart(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/protect"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 	"github.com/gangd/gangd/internal/scheduler/stage/order"
 	"github.com/gangd/gangd/internal/scheduler/stage/place"
@@ -106,9 +107,12 @@ func DrainsTooLong(c *place.Chooser, r *reservation.Reservation) bool {
 }
 
 // ExplainReserved describes the wait code reserved_for_other.
-func ExplainReserved(e *state.Engine) string {
+func ExplainReserved(e *state.Engine, pending *state.Pending) string {
 	if e.Config.Policy.NoBackfill {
 		return "backfill is disabled and the first gang in the queue is blocked"
+	}
+	if protect.BackfillRun(&e.Config, pending) == contract.MaxEstimate {
+		return "the free GPUs are reserved for a gang ahead in the queue, which only a gang with an estimate, a max_run or checkpoints can pass"
 	}
 	return "the free GPUs are reserved for a gang ahead in the queue"
 }

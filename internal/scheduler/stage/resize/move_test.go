@@ -59,7 +59,7 @@ func TestConsolidation_MovesBehindBlockedGangs(t *testing.T) {
 		s := OnNodes(4)
 		fragment(s, 4, 1, estimate)
 		s.Gang("wide", "red", 32, 90*time.Minute, time.Hour, Series(blocked, 0), estimate)
-		s.Gang("node", "red", 8, 2*time.Hour, time.Hour, estimate)
+		s.Gang("node", "red", 8, 2*time.Hour, time.Hour)
 		h := s.Run(t, 3*time.Hour)
 		h.StartsWithin("node", Reviewed)
 		h.Stops("red", scheduler.Moved, 1)
