@@ -57,6 +57,9 @@ func (l *Ledger) Charge(u Use) {
 
 // RecordLoss records that work has to be repeated. It does not change what the tenant is charged.
 func (l *Ledger) RecordLoss(key gang.UsageKey, loss gang.Loss) {
+	if _, ok := l.accounts.Get(key.Tenant); !ok { // its first lane is not charged yet, and Expire deletes history without an account
+		l.accounts.Put(key.Tenant, gang.Account{Version: gang.SchemaVersion, Tenant: key.Tenant, At: loss.Until})
+	}
 	for date, part := range (interval{loss.From, loss.Until}).days() {
 		l.history.add(key, date, ganginfo.UsageTotals{LostMillis: int64(loss.GPUs) * part.millis()})
 	}

@@ -71,6 +71,18 @@ func TestReport_SplitsEachDay(t *testing.T) {
 	}
 }
 
+func TestRecordLoss_OutlastsExpiryBeforeTheFirstCharge(t *testing.T) {
+	l := New(new(writeset.Set), time.Hour)
+	work := gang.Work{From: newYear.UnixMilli(), Until: newYear.UnixMilli() + 5}
+	l.RecordLoss(acme, gang.Loss{GPUs: 1, Work: work})
+	now := newYear.Add(time.Second)
+	l.Expire(now, func(string) bool { return false })
+	l.Charge(Use{UsageKey: acme, GPUs: 1, From: newYear, Until: now, Work: work, WorkKnown: true})
+	if report, _ := l.Snapshot(now, nil).Report(ganginfo.UsageQuery{}); report.Rows[0].LostMillis != 5 {
+		t.Errorf("got %+v, want 5 ms lost", report.Rows)
+	}
+}
+
 func TestReport_CoversOnlyTheRetainedPast(t *testing.T) {
 	now := newYear.Add(36 * time.Hour)
 	for want, q := range map[string]ganginfo.UsageQuery{
