@@ -140,7 +140,8 @@ func TestConsole_ChartsUsage(t *testing.T) {
 	step("year-at-night", uitest.On(uitest.Screen{Width: 1280, Height: 1000, Dark: true}), uitest.Click(".heading", "13 months"), columns(13))
 	step("phone-year", uitest.On(uitest.Screen{Width: 390, Height: 1600}))
 	step("phone-month", uitest.Click(".heading", "This month"), uitest.Click("[data-key=Usage]", "Tenant"), columns(30), uitest.Shows("tbody", "research"))
-	step("phone-week", uitest.Click(".heading", "7 days"), columns(8))
+	lostTimeInView := uitest.Until(`[...document.querySelectorAll("th")].find((e) => e.innerText === "Lost").getBoundingClientRect().right < innerWidth`)
+	step("phone-week", uitest.Click(".heading", "7 days"), columns(8), lostTimeInView)
 	forTenant.Store(true)
 	step("tenant", chromedp.Navigate(server.URL+"/ui/cluster/cost"), uitest.Shows("tbody", "Total"), uitest.Absent(".part-idle, [data-key=Pools]"))
 }

@@ -18,7 +18,7 @@ const sections = [
   { path: "nodes", title: "Nodes", key: "n", create: nodesPage, clusterWide: true },
   { path: "shares", title: "Shares", key: "s", create: sharesPage },
   { path: "models", title: "Models", key: "m", create: modelsPage },
-  { path: "cost", title: "Cost and usage", key: "c", create: costPage },
+  { path: "cost", title: "Cost", key: "c", create: costPage },
   { path: "maintenance", title: "Maintenance", key: "w", create: maintenancePage, clusterWide: true },
 ];
 

@@ -10,7 +10,7 @@ import { amountsOf, parts, partsOf, sumOf } from "./usage-parts.js";
 const dayMillis = 86_400_000;
 
 /** A chart with more columns labels only some of them. */
-const maxLabels = 7;
+const maxLabels = 5;
 
 const dayLabel = new Intl.DateTimeFormat("en", { month: "short", day: "numeric", timeZone: "UTC" });
 const monthLabel = new Intl.DateTimeFormat("en", { month: "short", year: "numeric", timeZone: "UTC" });
@@ -54,9 +54,10 @@ export function usageChart(usage, length) {
   /** @param {Column} column @param {number} i */
   function bar({ period, amounts }, i) {
     const text = `${labelOf(period)}: ${sumOf(amounts) > 0 ? `${describe(amounts)} GPU-hours` : "no GPU time"}`;
+    const hasRoomForLabel = i % labelEvery === 0 && i + labelEvery <= columns.length;
     return h("li", { "data-key": period },
       h("div", { class: "usage-column", role: "img", "aria-label": text, title: text }, segments(amounts, max, "height")),
-      h("span", { "aria-hidden": "true" }, i % labelEvery === 0 && labelOf(period)));
+      h("span", { "aria-hidden": "true" }, hasRoomForLabel && labelOf(period)));
   }
   return h("figure", { class: "usage-chart" },
     h("figcaption", { class: "row" }, partsOf(usage).map((part) => h("span", {}, swatch(part), part.title))),
