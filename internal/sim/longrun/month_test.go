@@ -77,7 +77,7 @@ func (h *historyChecker) checkTiers() {
 			}
 			withinMinShare := g.Spec.Tenant != previews && float64(g.Spec.GPUs) <= 0.05*float64(w.capacity())
 			blocks := func(a *Attempt) bool {
-				return w.savesForAnother(a, g) || tierIndex(a.Gang) <= tierIndex(g) || hasGuarantee(a.Gang) || withinMinShare
+				return tierIndex(a.Gang) <= tierIndex(g) || hasGuarantee(a.Gang) || withinMinShare
 			}
 			if w.fits(g, blocks) && !w.fitsIdle(g) {
 				h.t.Errorf("tiers: %s waited for lower tiers from %s to %s", g.ID, w.From, w.To)
@@ -113,7 +113,7 @@ func (h *historyChecker) checkGuarantee() {
 		for _, g := range owned {
 			borrows := residentGPUs > guaranteed && g.Spec.GPUs <= 4 // preempting one of the resident's gangs frees enough GPUs
 			blocks := func(a *Attempt) bool {
-				return w.savesForAnother(a, g) || tierIndex(a.Gang) < tierIndex(g) || a.Gang.Spec.Tenant == owner || a.Gang.Spec.Tenant == resident && !borrows
+				return tierIndex(a.Gang) < tierIndex(g) || a.Gang.Spec.Tenant == owner || a.Gang.Spec.Tenant == resident && !borrows
 			}
 			if w.waitsThroughout(g) && w.fits(g, blocks) && !w.awaitsFasterGPUs(g) {
 				h.t.Errorf("guarantee: %s waited for borrowers from %s to %s", g.ID, w.From, w.To)

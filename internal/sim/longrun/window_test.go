@@ -56,11 +56,6 @@ func (w *window) waitsIn(g *Life) bool {
 	return slices.ContainsFunc(g.Waits, func(s Span) bool { return s.Overlap(w.Span) > 0 })
 }
 
-// savesForAnother reports whether attempt a spent over a minute of the window saving, because a gang other than g preempted it.
-func (w *window) savesForAnother(a *Attempt, g *Life) bool {
-	return a.Preemptor != nil && a.Preemptor != g && w.Overlap(Span{From: a.Ordered, To: a.To}) > time.Minute
-}
-
 // hasWideStart reports whether a gang of at least half the cluster starts in the window or soon after. That gang's
 // reservation and its minimum run time then lengthen the waits of other gangs.
 func (w *window) hasWideStart() bool {

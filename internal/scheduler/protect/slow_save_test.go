@@ -1,0 +1,53 @@
+package protect_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gangd/gangd/internal/scheduler"
+	. "github.com/gangd/gangd/internal/sim/scenariotest"
+)
+
+// slowTurn returns a scenario in which, from hour 11 on, a wide gang waits for a victim that takes 25 minutes to save.
+// The victim holds victimGPUs of the 16 GPUs, and the others are idle meanwhile.
+func slowTurn(victimGPUs int) *Scenario {
+	s := OnNodes(2)
+	s.Gang("victim", "red", victimGPUs, 0, Week, Checkpoint(2*time.Hour, 25*time.Minute, time.Minute))
+	s.Gang("wide", "blue", 16, 11*time.Hour, 20*time.Minute)
+	return s
+}
+
+func TestSlowSave_DelaysNoHigherTierOrGuarantee(t *testing.T) {
+	for _, victimGPUs := range []int{8, 16} {
+		for _, tier := range []string{Interactive, ""} {
+			s := slowTurn(victimGPUs)
+			if tier == "" {
+				s.Block("tenant green", "guaranteed = 1")
+			}
+			s.Gang("urgent", "green", 1, 11*time.Hour+time.Minute, time.Minute, tier)
+			h := s.Run(t, Day)
+			h.StartsWithin("urgent", 0)
+			h.StartsWithin("wide", time.Hour)
+		}
+	}
+}
+
+func TestSlowSave_ContinuesIfTheHigherTierGainsNothing(t *testing.T) {
+	for name, add := range map[string]func(*Scenario){
+		"it ends within 15 minutes": func(s *Scenario) {
+			s.Gang("urgent", "green", 1, 11*time.Hour+15*time.Minute, time.Minute, Interactive)
+		},
+		"the gang is of the same tier": func(s *Scenario) {
+			s.Gang("other", "green", 1, 11*time.Hour+time.Minute, time.Minute)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := slowTurn(16)
+			add(s)
+			h := s.Run(t, 11*time.Hour+26*time.Minute)
+			h.StartsWithin("wide", 25*time.Minute)
+			h.Stops("red", scheduler.Preempted, 1)
+			h.LosesNothing()
+		})
+	}
+}

@@ -1,0 +1,119 @@
+package scheduler
+
+import (
+	"slices"
+
+	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/protect"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
+	"github.com/gangd/gangd/internal/scheduler/stage/place"
+	"github.com/gangd/gangd/internal/scheduler/stage/preempt"
+	"github.com/gangd/gangd/internal/scheduler/state"
+)
+
+// An optional stop waits for its save however long that takes, and its plan holds GPUs meanwhile. That must not delay a
+// gang which could preempt the plan's owner for longer than its own victims may (protect.MaxWait).
+
+// callOffSlowPlan cancels a plan that would keep one of a tier's blocked gangs waiting for too long, and reports
+// whether it did. The caller must then begin a new pass, in which that gang starts or preempts.
+func (p passRunner) callOffSlowPlan(t *state.Tier) bool {
+	e := p.Engine
+	for _, plan := range e.Plans.All {
+		saving := savingFor(e, plan)
+		if len(saving) == 0 {
+			continue
+		}
+		for _, r := range slices.Clone(e.Calendar.All()) {
+			pending := e.Queue.Holder(r)
+			if pending == nil || pending.Tier != t || !p.overrides(pending, plan, saving) || !p.startsWithout(pending, plan, saving) {
+				continue
+			}
+			if plan.Resizes {
+				p.scheduler.resume(saving[0])
+			} else {
+				p.scheduler.callOff(plan)
+			}
+			e.Cache.Invalidate(state.UntilEvent)
+			return true
+		}
+	}
+	return false
+}
+
+// savingFor lists the runs whose saves a plan waits for, if one of their stops is optional. A run that moves for another
+// gang counts for that gang's plan, and not for its own.
+func savingFor(e *state.Engine, plan *state.Plan) (saving []*state.Run) {
+	runs := plan.Victims
+	if r := e.Runs.ByID[plan.Owner]; plan.Resizes && r != nil && r.Plan == nil {
+		runs = []*state.Run{r}
+	}
+	for _, r := range runs {
+		if e.Runs.ByID[r.ID] == r && r.Stop != nil && r.Stop.Mode == Graceful && (plan.Resizes || r.Plan == plan) {
+			saving = append(saving, r)
+		}
+	}
+	if !slices.ContainsFunc(saving, func(r *state.Run) bool { return r.Stop.Optional }) {
+		return nil
+	}
+	return saving
+}
+
+// overrides reports whether a gang could preempt a plan's owner, and would wait too long for the plan's saves.
+func (p passRunner) overrides(pending *state.Pending, plan *state.Plan, saving []*state.Run) bool {
+	limit := state.Later(pending.Arrived, plan.CreatedAt).Add(protect.MaxWait(pending.Tier))
+	if plan.Phase == state.ByGuarantee || !slices.ContainsFunc(saving, func(r *state.Run) bool { return r.End.After(limit) }) {
+		return false
+	}
+	tier := saving[0].Tier
+	if owner := p.Engine.Queue.ByID[plan.Owner]; owner != nil {
+		tier = owner.Tier
+	}
+	reclaims := p.phaseOf(pending) == state.ByGuarantee && pending.Tenant != plan.Tenant && pending.Tier.Priority >= tier.Priority
+	return reclaims || slices.Contains(pending.Tier.Preempts, tier.Name)
+}
+
+func (p passRunner) phaseOf(pending *state.Pending) state.Phase {
+	if p.Order.WithinGuarantee(pending, contract.FewestGPUs(pending.Spec)) {
+		return state.ByGuarantee
+	}
+	return state.ByShare
+}
+
+// startsWithout reports whether a gang with a reservation could start or preempt now if a plan were called off. It
+// leaves the state as it found it.
+func (p passRunner) startsWithout(pending *state.Pending, plan *state.Plan, saving []*state.Run) bool {
+	e := p.Engine
+	reservations := slices.Clone(e.Calendar.All())
+	stops := make([]*Stop, len(saving))
+	owners := []gang.ID{plan.Owner}
+	for i, r := range saving {
+		stops[i] = r.Stop
+		r.Stop = nil
+		owners = append(owners, r.ID)
+	}
+	defer func() {
+		for i, r := range saving {
+			r.Stop = stops[i]
+		}
+		setReservations(e, reservations)
+	}()
+
+	ahead := slices.Clone(reservations[:slices.Index(reservations, pending.Reservation)])
+	setReservations(e, slices.DeleteFunc(ahead, func(r *reservation.Reservation) bool { return slices.Contains(owners, r.Owner) }))
+	c := place.NewChooser(p.Pass, pending, p.phaseOf(pending))
+	c.Front = true
+	c.MustStart = true
+	c.EachSize(true, place.Anywhere, c.OfferStart)
+	c.EachSize(c.Best == nil && preempt.MaySearch(c), place.Anywhere, func(size placement.Size) { preempt.OfferPreemption(c, size) })
+	return c.Best != nil && c.Best.Action != place.Wait
+}
+
+func setReservations(e *state.Engine, reservations []*reservation.Reservation) {
+	e.Calendar.Reset(e.Now)
+	for _, r := range reservations {
+		e.Calendar.Add(r)
+	}
+	e.Cache.Invalidate(state.UntilEvent)
+}
