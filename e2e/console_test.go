@@ -155,7 +155,8 @@ func (c *consoleTest) scheduleMaintenance() {
 	row := tableRow("firmware")
 	c.do("refused", uitest.Click("main", "Schedule maintenance"), uitest.Type("dialog input", "firmware"),
 		uitest.Type(nodes, "client-99"+kb.Enter), uitest.Shows("dialog .notice", "client-99"))
-	c.do("maintenance", uitest.Type(nodes, "client-1"), uitest.Confirm(), uitest.Shows(row, "client-1"))
+	c.do("maintenance", uitest.Type(nodes, "client-1"), uitest.Type(`dialog input[name="tenants"]`, "visitors"), uitest.Confirm(),
+		uitest.Shows(row, "client-1"), uitest.Shows(row, "visitors (unknown tenant)"))
 	planned, err := c.clientAs("operator.token").Maintenance(c.t.Context())
 	if w := planned.Windows; err != nil || len(w) != 1 || !slices.Equal(w[0].NodeNames, []string{"client-1"}) {
 		c.t.Errorf("got maintenance windows %+v and error %v, want one window for client-1", w, err)

@@ -21,6 +21,7 @@ func TestGangs(t *testing.T) {
 	waitInQueue(t)
 	startGangsCluster(t).runSubtests(t,
 		subtest{name: "idle timeout", nodes: 1, run: testIdleTimeout},
+		subtest{name: "reserved nodes", nodes: 1, run: testReservedNodes},
 		subtest{name: "caches yield", nodes: 1, run: testCacheYields},
 		subtest{name: "disk pressure", nodes: 1, run: testDiskPressure})
 }

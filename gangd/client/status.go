@@ -184,7 +184,7 @@ type Attempt struct {
 	Party         string          `json:"party,omitempty" jsonschema:"What the failure is attributed to: gang, template, node or service"`
 	ExitCode      int             `json:"exit_code,omitempty" jsonschema:"Exit code of the first rank that failed, or 128 plus the number of the signal that killed it; absent if no exit ended the attempt"`
 	WrongFrom     int             `json:"wrong_from,omitempty" jsonschema:"First step known to have incorrect results"`
-	Cause         string          `json:"cause,omitempty" jsonschema:"Set if gangd stopped the attempt, such as preempted, moved, resized, drained, maintenance, spot, shutdown, budget or requested"`
+	Cause         string          `json:"cause,omitempty" jsonschema:"Set if gangd stopped the attempt, such as preempted, moved, resized, drained, maintenance, reserved, spot, shutdown, budget or requested"`
 	For           string          `json:"for,omitempty" jsonschema:"ID of the preempting gang; hidden from other tenants"`
 	Mode          string          `json:"mode,omitempty" jsonschema:"graceful (checkpointed first) or hard"`
 	SavedStep     int             `json:"saved_step,omitempty" jsonschema:"Step that the next attempt resumes from"`

@@ -22,9 +22,10 @@ const (
 	WaitConstraint WaitCode = "constraint" // too few nodes meet the gang's restrictions
 
 	// Another gang or a maintenance window has precedence.
-	WaitFairShare   WaitCode = "fair_share"         // a tenant with less usage went first
-	WaitReserved    WaitCode = "reserved_for_other" // the gang would delay another gang's reservation
-	WaitMaintenance WaitCode = "maintenance"        // the gang would overlap a maintenance window
+	WaitFairShare     WaitCode = "fair_share"         // a tenant with less usage went first
+	WaitReserved      WaitCode = "reserved_for_other" // the gang would delay another gang's reservation
+	WaitMaintenance   WaitCode = "maintenance"        // the gang would overlap a maintenance window
+	WaitReservedNodes WaitCode = "reserved_nodes"     // a window reserves the free nodes for other tenants
 
 	// The cluster is getting ready for the gang.
 	WaitStarting     WaitCode = "starting"            // a new leader is reconciling

@@ -9,13 +9,13 @@ import (
 
 func windowView(w ganginfo.WindowStatus) client.WindowStatus {
 	return client.WindowStatus{
-		Window:    client.Window{Version: w.Version, Name: w.Name, From: w.From, Until: w.Until, Nodes: w.Nodes, Level: w.Level, Domain: w.Domain},
-		NodeNames: w.NodeNames,
+		Window:    client.Window{Version: w.Version, Name: w.Name, From: w.From, Until: w.Until, Nodes: w.Nodes, Level: w.Level, Domain: w.Domain, Tenants: w.Tenants},
+		NodeNames: w.NodeNames, Obstacles: w.Obstacles, MoreObstacles: w.MoreObstacles, UnknownTenants: w.UnknownTenants,
 	}
 }
 
 func windowRecord(w client.Window) gang.Window {
-	return gang.Window{Version: w.Version, Name: w.Name, From: w.From, Until: w.Until, Nodes: w.Nodes, Level: w.Level, Domain: w.Domain}
+	return gang.Window{Version: w.Version, Name: w.Name, From: w.From, Until: w.Until, Nodes: w.Nodes, Level: w.Level, Domain: w.Domain, Tenants: w.Tenants}
 }
 
 func quarantineView(q ganginfo.QuarantineStatus) client.QuarantineStatus {

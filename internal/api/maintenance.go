@@ -18,7 +18,7 @@ func (s *Server) listWindows(w http.ResponseWriter, r *http.Request) error {
 
 func (s *Server) planWindow(w http.ResponseWriter, r *http.Request) error {
 	var body client.Window
-	if err := rest.ReadJSON(r, &body, `{"from_ms": N, "until_ms": N} with optional "nodes", or "level" and "domain"`); err != nil {
+	if err := rest.ReadJSON(r, &body, `{"from_ms": N, "until_ms": N} with optional "tenants", and "nodes" or "level" and "domain"`); err != nil {
 		return err
 	}
 	name := r.PathValue("name")

@@ -33,7 +33,7 @@ var routeDetails = map[string]string{
 	"createUpload": "The returned ID is valid only in submissions of the same tenant.",
 	"getTrace":     "An incomplete trace ends with a broken connection.",
 	"listPools":    "The status is 503 until a new leader has a plan.",
-	"planWindow":   "A window covers `nodes`, or `level` and `domain`, or else the whole cluster.",
+	"planWindow":   "A window covers `nodes`, or `level` and `domain`, or else the whole cluster. With `tenants`, it reserves the nodes for them.",
 	"getReadiness": "A follower is ready only if it could take over at once.",
 
 	"pauseGang": "The response is sent once the request is durable. The gang has `pending_stop` until it has stopped or the request has timed out, " +

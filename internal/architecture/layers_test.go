@@ -22,6 +22,8 @@ type layer struct {
 // apiTypes lets a pure layer fill in the API's types. impureNames keeps it from making requests.
 var apiTypes = map[string][]string{module + "gangd/client": nil}
 
+var apiTypesAndSpelling = map[string][]string{module + "gangd/client": nil, module + "internal/spelling": {"Closest"}}
+
 // layers is ordered from the bottom up: a layer uses only those before it.
 var layers = []layer{
 	// Pure cores.
@@ -37,7 +39,7 @@ var layers = []layer{
 		"fleet/capacity", "fleet/weights/staging", "fleet/weights/tree",
 	}},
 	{name: "warm-ups", pure: true, uses: []string{"model", "scheduler"}, values: apiTypes, packages: []string{"coordinator/warmups"}},
-	{name: "coordinator", pure: true, uses: []string{"model", "queries", "scheduler", "warm-ups"}, values: apiTypes, libraries: []string{"github.com/tidwall/btree", "golang.org/x/time/rate"}, packages: []string{
+	{name: "coordinator", pure: true, uses: []string{"model", "queries", "scheduler", "warm-ups"}, values: apiTypesAndSpelling, libraries: []string{"github.com/tidwall/btree", "golang.org/x/time/rate"}, packages: []string{
 		"coordinator", "coordinator/failure", "coordinator/goodput", "coordinator/health", "coordinator/ledger", "coordinator/nodes", "coordinator/outcomes", "coordinator/pools",
 		"coordinator/rankhealth", "coordinator/telemetry", "coordinator/timings", "coordinator/tokenstore", "coordinator/userids", "coordinator/writeset",
 		"coordinator/autoscale", "coordinator/blockedjobs", "coordinator/caches", "coordinator/checkpoints", "coordinator/checks", "coordinator/estimates", "coordinator/feed",

@@ -151,7 +151,15 @@ func (sched *fakeScheduler) PlanWindow(_ context.Context, window gang.Window) er
 	if err := window.Validate(); err != nil {
 		return err
 	}
-	sched.windows = append(sched.windows, ganginfo.WindowStatus{Window: window, NodeNames: window.Nodes})
+	status := ganginfo.WindowStatus{Window: window, NodeNames: window.Nodes}
+	if len(window.Tenants) > 0 {
+		status.UnknownTenants = window.Tenants[1:]
+		status.Obstacles = []client.WindowObstacle{
+			{ID: "serve-4k2m9q0x", Tenant: "studio", GPUs: 8, UnsavedMillis: 600_000, End: window.Until},
+			{ID: "tune-8d2mq0xa", Tenant: "bulk", GPUs: 4, Preemptible: true, UnsavedMillis: 11_400_000},
+		}
+	}
+	sched.windows = append(sched.windows, status)
 	return nil
 }
 

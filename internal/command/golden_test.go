@@ -152,6 +152,7 @@ func TestMaintenance(t *testing.T) {
 		args   []string
 	}{
 		{"maintenance-plan", []string{"maintenance", "rack", "-node", "dgx-01", "-node", "dgx-02", "-from", "30m", "-until", "4h"}},
+		{"maintenance-reserve", []string{"maintenance", "paper", "-node", "dgx-03", "-from", "24h", "-until", "48h", "-tenant", "lab", "-tenant", "guests"}},
 		{"maintenance-delete", []string{"maintenance", "rack", "-delete"}},
 		{"maintenance-none", []string{"maintenance", "rack", "-delete"}},
 	} {

@@ -28,6 +28,8 @@ type Scenario struct {
 	// Gangs and Events are in file order. Entries with the same time happen in the order of their lines.
 	Gangs  []ScenarioGang
 	Events []ScenarioEvent
+	// Windows are in file order.
+	Windows []ScenarioWindow
 	// Weights is nil if every node has every model on disk.
 	Weights *ScenarioWeights
 	// Capacity has no pools if the cluster is fixed.
@@ -187,6 +189,8 @@ func (r *scenarioReader) readTopLevel(body hcl.Body) {
 				doc: "Submits a gang, or a series of them. The scheduler sees only its `estimate`, which defaults to `duration`. A gang " +
 					"without a `model` starts at once. One with a `checkpoint` block saves when it is asked to stop, but periodically only " +
 					"if it sets `every` or `checkpoint_size`. The simulation uses only `every`, `cost`, `restore` and `layout` of that block."},
+			{kind: "maintenance", label: "name", read: r.window,
+				doc: "Plans a [maintenance window](../operate/nodes.md#maintenance), as `gangd maintenance` does."},
 			{kind: "event", many: true, read: r.event,
 				doc: "Changes a node, a GPU or a gang at a given time. Arrivals and events of the same moment happen in the order of their " +
 					"lines."},

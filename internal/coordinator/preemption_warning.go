@@ -21,6 +21,9 @@ func (st *stopper) warnOfLoss(g *gangs.Gang, d scheduler.Stop, mode scheduler.Mo
 	if preemptor == nil || g.PreemptionWarning() != "" {
 		return
 	}
+	if d.ByWindow {
+		return // neither a guarantee nor a tier would have helped, and the loss does not recur
+	}
 	if !policy.Governs(g.Spec()) {
 		return // gangd wrote this gang's specification, so no owner can apply the remedies
 	}

@@ -108,6 +108,8 @@ func (st *stopper) describeStop(g *gangs.Gang, d scheduler.Stop) string {
 			why = fmt.Sprintf("preempted after a trial run of %.0f minutes ahead of a waiting gang, because it has no estimate", scheduler.TrialRun.Minutes())
 		} else if d.OnLoan {
 			why = "preempted because it started ahead of a waiting gang, and its time is up"
+		} else if d.ByWindow {
+			why = "preempted because its nodes are reserved for other tenants"
 		} else if preemptor != nil && preemptor.Tier() == g.Tier() && preemptor.Tenant() != g.Tenant() {
 			why = "preempted for another tenant's share"
 		}
@@ -122,6 +124,11 @@ func (st *stopper) describeStop(g *gangs.Gang, d scheduler.Stop) string {
 		why = "stopped by a node drain"
 	case scheduler.Maintained:
 		why = "stopped by a maintenance window"
+	case scheduler.Reserved:
+		why = "stopped because its nodes are reserved for other tenants"
+		if d.Mode == scheduler.Hard {
+			why += fmt.Sprintf(", and without an estimate or checkpoints it may use them for only %.0f minutes", scheduler.TrialRun.Minutes())
+		}
 	case scheduler.Spot:
 		why = "stopped by a spot termination notice"
 	case checkpoints.CauseShutdown:

@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -94,5 +95,57 @@ func TestWindow_InvalidIsRefused(t *testing.T) {
 	}
 	if n := w.core.engine.Cluster().Node("node-1"); !n.Schedulable {
 		t.Error("the node is unschedulable after its window was cancelled")
+	}
+}
+
+// reserve requests a window of an hour that reserves a node for tenants.
+func (w *world) reserve(name, node string, from time.Duration, tenants ...string) error {
+	window := gang.Window{Name: name, From: gang.Millis(w.now.Add(from)), Until: gang.Millis(w.now.Add(from + time.Hour)), Nodes: []string{node}, Tenants: tenants}
+	return w.requestErr(msg.WindowRequest{Window: window, Reply: 901})
+}
+
+func TestTenantWindow_SurvivesFailover(t *testing.T) {
+	w := readyWorld(t, 304, 1, 1)
+	if err := w.reserve("paper", "client-0", 0, "lab"); err != nil {
+		t.Fatal(err)
+	}
+	spec := simSpec(8, 8)
+	spec.Estimate = time.Hour
+	other := w.submit(spec)
+	w.restart(1)
+	w.until(1, "the new leader schedules", func() bool { return w.core.step.Deciding() })
+	if s := w.statusOf(w.core.gangs.Get(other), true); s.State != gang.Queued || s.Code != client.WaitReservedNodes {
+		t.Fatalf("the other tenant's gang is %s with code %s: %s; want it queued for reserved_nodes", s.State, s.Code, s.Reason)
+	}
+	spec.Tenant = "lab"
+	admitted := w.submit(spec)
+	w.until(1, "the admitted gang succeeds", func() bool { return w.state(admitted) == gang.Succeeded })
+	if w.state(other) != gang.Queued {
+		t.Errorf("the other tenant's gang is %s, want it queued", w.state(other))
+	}
+}
+
+func TestTenantWindow_CatchesMistakes(t *testing.T) {
+	w := readyWorld(t, 305, 2, 2)
+	spec := simSpec(8, 8)
+	spec.Tenant = "research"
+	w.submit(spec)
+	if err := w.reserve("paper", "client-0", time.Hour, "reserach"); !isRefusal(err, "tenants") || !mentions(err.Error(), `did you mean "research"`) {
+		t.Errorf("a misspelt tenant: %v", err)
+	}
+	if err := w.reserve("paper", "client-0", time.Hour, "a b"); !isRefusal(err, "tenants") {
+		t.Errorf("an invalid tenant: %v", err)
+	}
+	if err := w.reserve("paper", "client-0", time.Hour, "research", "guests", "research"); err != nil {
+		t.Fatal(err)
+	}
+	if s := w.core.maintenance.Statuses()[0]; !slices.Equal(s.Tenants, []string{"guests", "research"}) || !slices.Equal(s.UnknownTenants, []string{"guests"}) {
+		t.Errorf("got the tenants %q, of which %q are unknown; want guests and research, of which guests is", s.Tenants, s.UnknownTenants)
+	}
+	if err := w.reserve("demo", "client-0", 90*time.Minute, "sales"); !isRefusal(err, "nodes") || !mentions(err.Error(), "paper") {
+		t.Errorf("a double booking: %v", err)
+	}
+	if err := errors.Join(w.reserve("after", "client-0", 2*time.Hour, "sales"), w.reserve("beside", "client-1", time.Hour, "sales")); err != nil {
+		t.Errorf("windows at another time or on another node: %v", err)
 	}
 }

@@ -84,11 +84,24 @@ func (c *Core) createComponents() {
 	c.pools = autoscale.New(c.step, c.engine, &c.gangs.Index, &c.lanes.Index, c.templates, c.nodes, c.caches, c.templateNodes,
 		c.demand.nodeSets, c.strays.Occupies, c.checks.WithholdsAll)
 	c.reclaims = autoscale.NewReclaims(c.step, c.gangs, c.nodes, c.pools)
-	c.maintenance = maintenance.New(c.step, c.engine, c.nodes)
+	c.maintenance = maintenance.New(c.step, c.engine, c.nodes, c.knownTenants)
 	c.blockedJobs = blockedjobs.New(c.step, c.engine, &c.lanes.Index, c.templateNodes)
 	c.stats = stats.New(c.step, c.engine, &c.gangs.Index, c.lanes)
 	c.retention = retention.New(c.step, c.engine, c.gangs, &c.lanes.Index, c.checkpoints, c.nodes, c.ledger, c.health, c.estimator,
 		cfg.MaxFinished, cfg.Retention, func(id gang.ID) *ganginfo.Status { return c.reader.Gang(id) })
+}
+
+// knownTenants lists the tenants that have a token or recorded usage, in no order and with duplicates.
+func (c *Core) knownTenants() (names []string) {
+	for name := range c.ledger.Totals() {
+		names = append(names, name)
+	}
+	for _, t := range c.tokens.List() {
+		if t.Tenant != "" {
+			names = append(names, t.Tenant)
+		}
+	}
+	return names
 }
 
 // connect wires the transitions and the views to the components that they use. None of them refers to the Core.

@@ -36,7 +36,7 @@ type Attempt struct {
 	Noticed bool `json:"noticed,omitempty"`
 	// WrongFrom is the first step that computed wrong results. It is 0 if no wrong results are known.
 	WrongFrom int `json:"wrong_from,omitempty"`
-	// Cause is set if gangd itself stopped the attempt: preempted, moved, resized, drained, spot or slow. For is the
+	// Cause is set if gangd itself stopped the attempt: preempted, moved, resized, drained, reserved, spot or slow. For is the
 	// gang that preempted it.
 	Cause string `json:"cause,omitempty"`
 	For   ID     `json:"for,omitempty"`

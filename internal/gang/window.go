@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// Window is a planned period in which nodes take no gangs, stored in Consul under maintenance/<name>.
+// Window is a planned period in which nodes take no gangs, or are reserved for some tenants. It is stored in Consul
+// under maintenance/<name>.
 type Window struct {
 	Version int    `json:"v,omitempty"`
 	Name    string `json:"name"`
@@ -21,10 +22,15 @@ type Window struct {
 	// Names are the sorted names of Nodes, except ambiguous ones. They keep a node
 	// in the window when it is reinstalled and gets a new ID.
 	Names []string `json:"names,omitempty"`
+	// Tenants are the sorted tenants for which the window reserves its nodes.
+	Tenants []string `json:"tenants,omitempty"`
 }
 
 // MaxWindowNodes limits the length of Window.Nodes. A larger window must name a domain.
 const MaxWindowNodes = 1000
+
+// MaxWindowTenants limits the length of Window.Tenants.
+const MaxWindowTenants = 100
 
 // Validate returns a *RefusedError if the window is invalid.
 func (w *Window) Validate() error {
@@ -41,6 +47,13 @@ func (w *Window) Validate() error {
 		return RefuseField("nodes", "nodes and domain are mutually exclusive: create two windows")
 	case len(w.Nodes) > MaxWindowNodes:
 		return RefuseField("nodes", "%d nodes exceed the limit of %d: specify a domain instead", len(w.Nodes), MaxWindowNodes)
+	case len(w.Tenants) > MaxWindowTenants:
+		return RefuseField("tenants", "%d tenants exceed the limit of %d", len(w.Tenants), MaxWindowTenants)
+	}
+	for _, tenant := range w.Tenants {
+		if !IsLabel(tenant) {
+			return RefuseField("tenants", "%q is not a valid tenant name", tenant)
+		}
 	}
 	return nil
 }

@@ -62,6 +62,7 @@ const (
 	Moved      = contract.Moved
 	Drained    = contract.Drained
 	Maintained = contract.Maintained
+	Reserved   = contract.Reserved
 	Spot       = contract.Spot
 	Graceful   = contract.Graceful
 	Hard       = contract.Hard

@@ -77,6 +77,7 @@ func BenchmarkDecide(b *testing.B) {
 		{"nodeloss", benchNodeLoss},
 		{"steady", benchSteady},
 		{"roomy", benchHalfFree},
+		{"reserved", benchReserved},
 	} {
 		for _, nodes := range []int{2000, 12500} {
 			b.Run(fmt.Sprint(c.name, "/", nodes), func(b *testing.B) { c.run(b, nodes) })
@@ -140,6 +141,30 @@ func busyCluster(b *testing.B, nodes, guaranteed int, low bool) *benchCluster {
 // benchDecision measures alternating completions and submissions.
 func benchDecision(b *testing.B, nodes int) {
 	bc := busyCluster(b, nodes, 0, false)
+	b.ResetTimer()
+	for range b.N {
+		var sw stopwatch
+		for len(sw.wall) < benchSamples {
+			bc.cycle(&sw)
+		}
+		sw.report(b)
+	}
+}
+
+// benchReserved is benchDecision with two windows of 100 nodes each. One is active and reserves its nodes for a tenant
+// with a backlog. The other begins the next day.
+func benchReserved(b *testing.B, nodes int) {
+	bc := busyCluster(b, nodes, 0, false)
+	clear(cachedClusters) // The windows stay.
+	for day, tenant := range []string{"t0", "t1"} {
+		from := bc.now.Add(time.Duration(day) * 24 * time.Hour)
+		w := Window{Name: tenant, From: from, Until: from.Add(12 * time.Hour), Tenants: []string{tenant}}
+		for i := range 100 {
+			w.Nodes = append(w.Nodes, fmt.Sprint("n-", 100*day+i))
+		}
+		bc.apply(WindowSet{w})
+	}
+	bc.completeStops()
 	b.ResetTimer()
 	for range b.N {
 		var sw stopwatch

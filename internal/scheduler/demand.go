@@ -26,7 +26,7 @@ type Demand struct {
 	// Running is sorted by arrival.
 	Running []GangDemand
 	// Pending is sorted by tier, then arrival. It omits warm-ups, and gangs that more nodes would not help: held
-	// gangs, gangs that name their nodes, and gangs over a quota.
+	// gangs, gangs that name their nodes, gangs over a quota, and gangs that a tenant window keeps off every node.
 	Pending []GangDemand
 }
 
@@ -49,6 +49,8 @@ type GangDemand struct {
 	Resizable bool
 	// Start is when a pending gang's reservation begins, or zero.
 	Start time.Time
+	// Excluded describes the nodes that tenant windows keep a pending gang from.
+	Excluded Exclusion
 	// Placement and End are set for a running gang.
 	Placement gang.Placement
 	End       time.Time
@@ -74,10 +76,14 @@ func (e *Engine) Demand(now time.Time) Demand {
 			if gpus == 0 {
 				continue
 			}
-			granted.Add(pending.Tenant, gpus)
 			g := demandOf(pending.ID, pending.Spec, t, pending.Shape)
 			g.GPUs = gpus
 			g.Work = time.Duration(float64(pending.Estimate-pending.Done) / pending.Spec.SpeedAt(gpus))
+			g.Excluded = e.exclusionOf(pending, now, g.Work)
+			if g.Excluded.Everywhere {
+				continue
+			}
+			granted.Add(pending.Tenant, gpus)
 			g.Resizable = pending.Only == 0
 			g.Start = pending.ReservedStart()
 			d.Pending = append(d.Pending, g)

@@ -8,6 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/entitlement"
 	"github.com/gangd/gangd/internal/scheduler/explain"
 	"github.com/gangd/gangd/internal/scheduler/preload"
+	"github.com/gangd/gangd/internal/scheduler/protect"
 	"github.com/gangd/gangd/internal/scheduler/stage/admit"
 	"github.com/gangd/gangd/internal/scheduler/stage/order"
 	"github.com/gangd/gangd/internal/scheduler/stage/reserve"
@@ -29,6 +30,7 @@ func New(c Config) *Engine { return newEngine(c, cluster.New(c.Levels)) }
 func newEngine(c Config, nodes *cluster.Cluster) *Engine {
 	s := state.New(c, nodes)
 	e := &Engine{state: s, waits: &explain.Tracker{Engine: s}, preloader: &preload.Preloader{Engine: s}}
+	s.Shapes.WindowKey = func(g Gang) string { return protect.WindowKey(s, g) }
 	e.configure()
 	return e
 }
@@ -91,6 +93,7 @@ func (e *Engine) Decide() []Decision {
 	admit.PruneDisplaced(e.state.Queue, e.state.Now)
 	e.completePlans()
 	e.evacuate()
+	e.vacateTenantWindows()
 	e.state.Cache.Invalidate(state.UntilEvent)
 
 	p := e.runPasses()

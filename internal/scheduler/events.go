@@ -98,6 +98,7 @@ func (ev Submit) apply(e *Engine) error {
 	}
 	if last := e.state.Runs.LastAttempt(g.ID); last != nil {
 		e.inherit(pending, last)
+		e.state.Queue.RefreshShape(pending)
 	}
 	pending.Arrived = e.state.Now
 	e.state.Queue.Add(pending)

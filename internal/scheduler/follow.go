@@ -31,7 +31,7 @@ func RestoreEarlier(c Config, s Snapshot) (*Engine, error) {
 	e, err := Restore(c, s)
 	if err == nil {
 		// Shape keys differ between revisions. Recompute them, so that restored gangs share shapes with later arrivals.
-		e.state.Queue.Reshape(e.state.Queue.Where(func(*state.Pending) bool { return true })...)
+		e.reshapeQueue()
 	}
 	return e, err
 }

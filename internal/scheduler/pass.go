@@ -17,10 +17,12 @@ type passRunner struct {
 	scheduler *Engine
 }
 
-// run evaluates the pending gangs in order, and reports whether another pass is needed. The gangs within a guarantee
-// go first, then those that a min_share or the flood limit advances, and then each tier by fair share.
+// run evaluates the pending gangs in order, and reports whether another pass is needed. Gangs that can start on
+// their tenant's reserved nodes go first. Next are the gangs within a guarantee, then those that a min_share or the
+// flood limit advances, and then each tier by fair share.
 func (p passRunner) run() (repeat bool) {
 	o := p.Order
+	p.fillTenantWindows()
 	p.evaluateOrganizations()
 	for _, t := range p.Engine.Tiers {
 		for pending := o.FirstGuaranteed(t); pending != nil && p.BlocksAll == nil; pending = o.FirstGuaranteed(t) {
@@ -75,6 +77,7 @@ func (p passRunner) evaluateTier(t *state.Tier) {
 		}
 
 		p.LeftWaiting = true
+		p.evaluateWindowHeads(t)
 		pending = rest.next()
 		if pending == nil {
 			return
@@ -194,7 +197,7 @@ func cheapestOption(c *place.Chooser) *place.Option {
 	if c.Front {
 		pending.PricedAt = e.Now
 	}
-	closed := e.Calendar.Renew(pending.Reservation, c.Sizes)
+	closed := e.Calendar.Renew(c.Access, pending.Reservation, c.Sizes)
 	if closed != nil && warm && closed.Start <= e.Now.UnixNano() {
 		closed = nil // The reserved GPUs are free, so there is nothing to wait for.
 	}

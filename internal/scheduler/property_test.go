@@ -148,7 +148,7 @@ func (fz *fuzzer) checkStop(t *rapid.T, d Stop) {
 	if d.Mode == Graceful && g.Spec.Checkpoint == nil {
 		t.Fatalf("%s cannot checkpoint, but got a graceful stop", d.ID)
 	}
-	if d.For == "" {
+	if fz.checkWindowStop(t, d) || d.For == "" {
 		return
 	}
 	by := fz.gangs[d.For]

@@ -22,6 +22,9 @@ func (ev Reconfigure) apply(e *Engine) error {
 	e.configure()
 	order.DropStaleOvertaking(e.state)
 	e.refreshModelTimes()
+	if len(e.state.Windows.Tenants) > 0 { // The shapes depend on the rules for saving.
+		e.reshapeQueue()
+	}
 	e.state.Step.Reconfigured = true
 	e.handleNodesChange(false)
 	return nil

@@ -58,7 +58,7 @@ func (rs *restorer) restoreWindows() {
 	e := rs.e
 	m := rs.e.state.Windows
 	m.Planned = slices.Clone(rs.snapshot.Windows)
-	m.FindNextChange(e.state.Now)
+	m.Refresh(e.state.Now)
 	for _, spec := range rs.snapshot.Shut {
 		m.Closed[spec.ID] = &spec
 	}

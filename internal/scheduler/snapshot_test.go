@@ -88,7 +88,7 @@ func TestSnapshot_CoversEveryField(t *testing.T) {
 		reflect.TypeFor[state.RunTable]():          {kept: "byID seats byEnd", derived: "cluster calendar shapes byNode byTenant elastic", transient: "preempted"},
 		reflect.TypeFor[preload.Preloader]():       {kept: "requests sweep", derived: "engine omitted"},
 		reflect.TypeFor[state.PlanTable]():         {kept: "all preemptions"},
-		reflect.TypeFor[state.Maintenance]():       {kept: "planned closed", derived: "cluster calendar nextChange"},
+		reflect.TypeFor[state.Maintenance]():       {kept: "planned closed", derived: "cluster calendar nextChange tenants"},
 		reflect.TypeFor[reservation.Reservation](): {kept: "Owner Resizing From Until Start Holds", derived: "Need Idle index"},
 		reflect.TypeFor[state.Tier]():              {kept: "Tier credit blockedFor peaks head stickyHead", derived: "index quotaHolds tenantLines shapeClasses queuedGangs runningGPUs groups"},
 		reflect.TypeFor[state.TenantLine]():        {derived: "tenant Queue deadlines requestedGPUs", transient: "cursorOwner"},

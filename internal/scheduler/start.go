@@ -68,7 +68,8 @@ func (e *Engine) planIsViable(p *state.Plan, pending *state.Pending, r *state.Ru
 	}
 	t := pending.Timing(e.state.Now)
 	end := e.state.Now.Add(t.Startup(false) + t.RunTime(size, p.Target.GPU)).UnixNano()
-	return reservation.Satisfies(p.Target.Size.Request, p.Holds, p.Target.GPU) && !reservation.HitsWindow(p.Holds, end) &&
+	run := reservation.Span{From: cmp.Or(p.CreatedAt, e.state.Now).UnixNano(), Until: end}
+	return reservation.Satisfies(p.Target.Size.Request, p.Holds, p.Target.GPU) && !reservation.HitsWindow(p.Holds, protect.AccessOf(e.state, pending), run) &&
 		(leaving || p.HasResources() || !p.Vacated())
 }
 

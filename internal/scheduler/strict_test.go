@@ -57,7 +57,7 @@ func (fz strictFuzzer) checkOrder(t *rapid.T) {
 		if g.Held || fz.now.Before(g.NotBefore) {
 			continue
 		}
-		if fz.e.state.Queue.ByID[id].Wait.Code == client.WaitMaintenance {
+		if code := fz.e.state.Queue.ByID[id].Wait.Code; code == client.WaitMaintenance || code == client.WaitReservedNodes {
 			return // This gang blocks the others.
 		}
 		if oracleFitsNow(fz.e, g) {

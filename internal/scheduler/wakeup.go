@@ -22,6 +22,9 @@ func (e *Engine) Next() (at time.Time, ok bool) { return e.NextCoarse(0) }
 func (e *Engine) NextCoarse(skip time.Duration) (at time.Time, ok bool) {
 	next := state.Wakeup{Now: e.state.Now, Skip: skip}
 	next.Add(e.state.Windows.NextChange)
+	for _, at := range e.departures() {
+		next.Add(at)
+	}
 	next.Add(e.preloader.Next())
 	if len(e.state.Runs.ByEnd) > 0 && len(e.state.Queue.ByID) > 0 {
 		next.Add(e.state.Runs.ByEnd[0].End)

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"time"
 
+	"github.com/gangd/gangd/internal/scheduler/protect"
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
@@ -58,7 +60,12 @@ func (ev WindowGone) apply(e *Engine) error {
 // applyWindows updates every node after a window was added or removed, began or ended.
 func (e *Engine) applyWindows() error {
 	windows := e.state.Windows
-	windows.FindNextChange(e.state.Now)
+	admitted := windows.Tenants
+	windows.Refresh(e.state.Now)
+	e.state.Cache.Invalidate(state.UntilNodes)
+	if !slices.Equal(admitted, windows.Tenants) {
+		e.reshapeQueue()
+	}
 	var refused []error
 	for _, n := range slices.Clone(e.state.Cluster.Nodes()) {
 		if spec := windows.Observed(n); windows.Active(&spec, e.state.Now) != nil || windows.Closed[n.ID] != nil {
@@ -68,6 +75,47 @@ func (e *Engine) applyWindows() error {
 		}
 	}
 	return errors.Join(refused...)
+}
+
+// reshapeQueue recomputes the shapes of all pending gangs.
+func (e *Engine) reshapeQueue() {
+	e.state.Queue.Reshape(e.state.Queue.Where(func(*state.Pending) bool { return true })...)
+}
+
+// departures yields the runs that must leave because of another tenant's window, with the time to stop each.
+func (e *Engine) departures() iter.Seq2[*state.Run, time.Time] {
+	return func(yield func(*state.Run, time.Time) bool) {
+		for i := range e.state.Windows.Planned {
+			w := &e.state.Windows.Planned[i]
+			if len(w.Tenants) == 0 {
+				continue
+			}
+			for r := range e.state.RunsIn(w) {
+				if at := protect.LeavesAt(e.state, r, w); !at.IsZero() && !yield(r, at) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// vacateTenantWindows stops the runs whose departure is due. A run that fails to save continues.
+func (e *Engine) vacateTenantWindows() {
+	now := e.state.Now
+	var due []*state.Run
+	for r, at := range e.departures() {
+		if !at.After(now) {
+			due = append(due, r)
+		}
+	}
+	slices.SortFunc(due, func(a, b *state.Run) int { return cmp.Or(cmp.Compare(a.Seq, b.Seq), cmp.Compare(a.Attempt, b.Attempt)) })
+	for _, r := range slices.Compact(due) {
+		stop := Stop{Cause: Reserved, Mode: Hard, By: now}
+		if e.state.Config.Policy.Checkpoints(r.Spec) {
+			stop = Stop{Cause: Reserved, Mode: Graceful, Optional: r.TimeRunning(now) > 0, By: now.Add(protect.OptionalStopGrace(r))}
+		}
+		e.state.Stop(r, stop)
+	}
 }
 
 // evacuate stops the gangs that can checkpoint in time on nodes that are draining, in

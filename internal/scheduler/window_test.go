@@ -12,9 +12,10 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// Window schedules maintenance for a few nodes, a domain or the whole cluster.
+// Window schedules maintenance for a few nodes, a domain or the whole cluster, or reserves them for some tenants.
 func (fz *fuzzer) Window(t *rapid.T) {
 	from := fz.now.Add(time.Duration(rapid.IntRange(-60, 900).Draw(t, "from")) * time.Second)
 	w := Window{Name: fmt.Sprint("w", rapid.IntRange(0, 3).Draw(t, "window")), From: from, Until: from.Add(time.Duration(rapid.IntRange(100, 900).Draw(t, "long")) * time.Second)}
@@ -27,6 +28,7 @@ func (fz *fuzzer) Window(t *rapid.T) {
 		w.Level = rapid.SampledFrom(fz.cfg.Levels).Draw(t, "level")
 		w.Domain = fmt.Sprint("d", rapid.IntRange(0, 1).Draw(t, "domain"))
 	}
+	w.Tenants = rapid.SampledFrom([][]string{nil, nil, {"a"}, {"c", "d"}, {"a", "b", "e"}}).Draw(t, "tenants")
 	must(t, fz.apply(t, WindowSet{w}))
 }
 
@@ -70,17 +72,73 @@ func (fz *fuzzer) checkNoOverlap(t *rapid.T, d Start) {
 	end := fz.e.state.Runs.ByID[d.ID].End
 	for _, m := range d.Placement {
 		for _, w := range fz.windows {
-			if fz.covers(w, m.Node) && w.From.Before(end) {
+			if fz.covers(w, m.Node) && w.From.Before(end) && !mayOverlap(w, fz.gangs[d.ID]) {
 				t.Fatalf("%s starts on %s at %s, and should end at %s; window %+v\n%s", d.ID, m.Node, fz.now, end, w, fz.history())
 			}
 		}
 	}
 }
 
-// checkWindows checks that nodes in a window are unschedulable, and that no reservation overlaps a window.
+// mayOverlap reports whether a gang may run during a window. Another tenant's gang may if it saves or is short.
+func mayOverlap(w Window, g *Gang) bool {
+	yields := !g.Spec.Pinned && (g.Spec.Checkpoint != nil || g.Spec.Estimate < 15*time.Minute)
+	return slices.Contains(w.Tenants, g.Spec.Tenant) || len(w.Tenants) > 0 && yields
+}
+
+// reservedFor returns the tenants for which the active windows reserve a node.
+func (fz *fuzzer) reservedFor(node string) (tenants []string) {
+	for _, w := range fz.windows {
+		if !w.From.After(fz.now) && fz.covers(w, node) {
+			tenants = append(tenants, w.Tenants...)
+		}
+	}
+	return tenants
+}
+
+// checkWindowStop checks a stop against the tenant windows. It reports whether a window justifies the stop.
+func (fz *fuzzer) checkWindowStop(t *rapid.T, d Stop) bool {
+	g := fz.gangs[d.ID]
+	if d.Cause == Reserved && g.Spec.Pinned {
+		t.Fatalf("%s is not preemptible, but was stopped for a window", d.ID)
+	}
+	if d.For == "" {
+		return false
+	}
+	intrudes := false
+	shielded := true
+	for _, node := range fz.nodesOf(d.ID) {
+		tenants := fz.reservedFor(node)
+		victim := slices.Contains(tenants, g.Spec.Tenant)
+		preemptor := slices.Contains(tenants, fz.gangs[d.For].Spec.Tenant)
+		intrudes = intrudes || preemptor && !victim
+		shielded = shielded && victim && !preemptor
+	}
+	if shielded || d.ByWindow && (!intrudes || g.Spec.Pinned) {
+		t.Fatalf("the windows %+v do not allow %+v\n%s", fz.windows, d, fz.history())
+	}
+	return d.ByWindow
+}
+
+// checkDepartures checks that no gang that can save has stayed in another tenant's window from before its start.
+func (fz *fuzzer) checkDepartures(t *rapid.T) {
+	for _, r := range fz.e.state.Runs.ByEnd {
+		for _, w := range fz.windows {
+			covered := slices.ContainsFunc(r.Seats, func(s *state.Seat) bool { return s != nil && fz.covers(w, s.Node.ID) })
+			excluded := len(w.Tenants) > 0 && !slices.Contains(w.Tenants, r.Spec.Tenant)
+			canLeave := r.Spec.Checkpoint != nil && !r.Spec.Pinned && r.UnsavedAfter == 0
+			if covered && excluded && canLeave && r.Stop == nil && r.Began.Before(w.From) && !w.From.After(fz.now) {
+				t.Fatalf("%s was not stopped for the window %+v\n%s", r.ID, w, fz.history())
+			}
+		}
+	}
+}
+
+// checkWindows checks that nodes in an ordinary window are unschedulable, and that no reservation overlaps a window
+// that excludes its gang.
 func (fz *fuzzer) checkWindows(t *rapid.T) {
+	fz.checkDepartures(t)
 	for _, n := range fz.e.state.Cluster.Nodes() {
-		shut := slices.ContainsFunc(fz.windows, func(w Window) bool { return !w.From.After(fz.now) && fz.covers(w, n.ID) })
+		shut := slices.ContainsFunc(fz.windows, func(w Window) bool { return len(w.Tenants) == 0 && !w.From.After(fz.now) && fz.covers(w, n.ID) })
 		if want := fz.nodes[n.ID].Schedulable && !shut; n.Schedulable != want {
 			t.Fatalf("node %s: in a window = %t, but schedulable = %t\n%s", n.ID, shut, n.Schedulable, fz.history())
 		}
@@ -93,6 +151,10 @@ func (fz *fuzzer) checkWindows(t *rapid.T) {
 			for _, w := range fz.windows {
 				from := max(c.Start, fz.now.UnixNano())
 				until := c.Until
+				g := fz.gangs[c.Owner]
+				if slices.Contains(w.Tenants, g.Spec.Tenant) || from < w.From.UnixNano() && mayOverlap(w, g) {
+					continue
+				}
 				if fz.covers(w, h.Timeline.Node.ID) && w.From.UnixNano() < until && w.Until.UnixNano() > from {
 					t.Fatalf("%s has reserved %s from %s to %s, within window %+v\n%s", c.Owner, h.Timeline.Node.ID, time.Unix(0, from), time.Unix(0, until), w, fz.history())
 				}

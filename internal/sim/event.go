@@ -48,6 +48,13 @@ func (w *world) applyEvent(e config.ScenarioEvent) {
 	}
 }
 
+// planWindow reports a maintenance window to the engine.
+func (w *world) planWindow(window config.ScenarioWindow) {
+	w.queueEvents(scheduler.WindowSet{Window: scheduler.Window{
+		Name: window.Name, From: epoch.Add(window.From), Until: epoch.Add(window.Until), Nodes: window.Nodes, Tenants: window.Tenants,
+	}})
+}
+
 // reclaimSpot takes down a spot node whose notice has expired, unless the notice was withdrawn. Its gangs are
 // requeued without using up a retry.
 func (w *world) reclaimSpot(n *node) {

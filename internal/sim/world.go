@@ -80,6 +80,9 @@ func newWorld(s *config.Scenario, e Engine, o Options, emit func(Record) error) 
 	for _, e := range s.Events {
 		w.timers.schedule(e.At, e.Line, func() { w.applyEvent(e) })
 	}
+	for _, window := range s.Windows {
+		w.timers.schedule(window.At, window.Line, func() { w.planWindow(window) })
+	}
 	return w
 }
 

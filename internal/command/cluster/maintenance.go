@@ -4,6 +4,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -18,7 +19,7 @@ import (
 // MaintenanceCommand implements "gangd maintenance".
 type MaintenanceCommand struct {
 	from, until, domain string
-	nodes               cmdline.StringList
+	nodes, tenants      cmdline.StringList
 	all, remove, asJSON bool
 }
 
@@ -31,7 +32,10 @@ func (*MaintenanceCommand) Describe() cmdline.Description {
 		Text: "Lists maintenance windows, or creates or replaces the window NAME.\n\n" +
 			"A gang does not start on a node if its estimated run would overlap a window there.\n" +
 			"During the window, the nodes accept no new gangs. Running gangs that can checkpoint\n" +
-			"are moved; the others keep running, so drain the nodes in Nomad before work begins.",
+			"are moved; the others keep running, so drain the nodes in Nomad before work begins.\n\n" +
+			"With -tenant, the window instead reserves the nodes for those tenants. Other gangs\n" +
+			"save and leave before it begins, and borrow idle GPUs only if they can yield at once.\n" +
+			"The output lists the running gangs that cannot leave without losing work.",
 	}
 }
 
@@ -42,6 +46,7 @@ func (cmd *MaintenanceCommand) Flags(_ *terminal.Terminal, flags *flag.FlagSet) 
 	flags.Var(&cmd.nodes, "node", "Apply the window to the node with this `NAME` or ID. May be repeated.")
 	flags.StringVar(&cmd.domain, "domain", "", "Apply the window to the topology domain `LEVEL=NAME`, including nodes that join it\nlater.")
 	flags.BoolVar(&cmd.all, "all", false, "Apply the window to the whole cluster.")
+	flags.Var(&cmd.tenants, "tenant", "Reserve the nodes for the tenant `NAME`. May be repeated.")
 	flags.BoolVar(&cmd.remove, "delete", false, "Delete the window, even if it is active.")
 	flags.BoolVar(&cmd.asJSON, "json", false, "Print the API response as JSON.")
 }
@@ -53,7 +58,7 @@ func (cmd *MaintenanceCommand) Run(ctx context.Context, t *terminal.Terminal, c 
 	switch {
 	case len(args) > 1:
 		return cmdline.UsageError(t, "maintenance takes one NAME")
-	case len(args) == 0 && (cmd.until != "" || cmd.remove || cmd.all || cmd.domain != "" || len(cmd.nodes) > 0):
+	case len(args) == 0 && (cmd.until != "" || cmd.remove || cmd.all || cmd.domain != "" || len(cmd.nodes) > 0 || len(cmd.tenants) > 0):
 		return cmdline.UsageError(t, "a window NAME is required")
 	case len(args) == 0:
 		m, err = c.Maintenance(ctx)
@@ -94,6 +99,7 @@ func (cmd *MaintenanceCommand) window(now time.Time) (client.Window, error) {
 	w.From = from.UnixMilli()
 	w.Until = until.UnixMilli()
 	w.Nodes = cmd.nodes
+	w.Tenants = cmd.tenants
 	if cmd.domain != "" {
 		var found bool
 		w.Level, w.Domain, found = strings.Cut(cmd.domain, "=")
@@ -127,12 +133,43 @@ func showWindows(t *terminal.Terminal, m client.Maintenance, asJSON bool) int {
 		fmt.Fprintln(t.Out, "No maintenance windows")
 		return exit.OK
 	}
-	rows := [][]string{{"Window", "From", "Until", "Starts", "Scope"}}
+	rows := [][]string{{"Window", "From", "Until", "Starts", "Scope", "Reserved for"}}
 	for _, w := range m.Windows {
-		rows = append(rows, []string{w.Name, windowTime(w.From), windowTime(w.Until), startsText(t, w), scopeText(w)})
+		rows = append(rows, []string{w.Name, windowTime(w.From), windowTime(w.Until), startsText(t, w), scopeText(w), strings.Join(w.Tenants, ", ")})
 	}
 	fmt.Fprintln(t.Out, t.Fit(display.Table(rows)))
+	for _, w := range m.Windows {
+		for _, tenant := range w.UnknownTenants {
+			fmt.Fprintf(t.Out, "\nWindow %s admits tenant %q, which has no token, tenant block or gang yet. Check its spelling.\n", w.Name, tenant)
+		}
+		showObstacles(t, w)
+	}
 	return exit.OK
+}
+
+// showObstacles lists the gangs that stand in the way of a window's tenants.
+func showObstacles(t *terminal.Terminal, w client.WindowStatus) {
+	if len(w.Obstacles) == 0 {
+		return
+	}
+	rows := [][]string{{"Gang", "Tenant", "GPUs", "Unsaved work", "Ends", "If its GPUs are needed"}}
+	for _, o := range w.Obstacles {
+		ends := "unknown"
+		if o.End != 0 {
+			ends = "in " + display.Duration(max(0, display.UnixMilli(o.End).Sub(t.Now())))
+		}
+		outcome := "it loses its work"
+		if !o.Preemptible {
+			outcome = "it keeps them (not preemptible)"
+		}
+		unsaved := display.Duration(time.Duration(o.UnsavedMillis) * time.Millisecond)
+		rows = append(rows, []string{o.ID, o.Tenant, strconv.Itoa(o.GPUs), unsaved, ends, outcome})
+	}
+	fmt.Fprintf(t.Out, "\nRunning gangs in the way of %s:\n%s\n", w.Name, t.Fit(display.Table(rows)))
+	if w.MoreObstacles > 0 {
+		fmt.Fprintf(t.Out, "and %d more\n", w.MoreObstacles)
+	}
+	fmt.Fprintln(t.Out, "To avoid this, choose other nodes or a later start, or ask the gangs' owners to stop them.")
 }
 
 func windowTime(ms int64) string { return display.UnixMilli(ms).Format("2006-01-02 15:04 UTC") }

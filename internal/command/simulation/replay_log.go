@@ -274,6 +274,9 @@ func (l *replayLog) windowText(w scheduler.Window) string {
 	case w.Level != "":
 		where = w.Level + " " + w.Domain
 	}
+	if len(w.Tenants) > 0 {
+		where += " for " + strings.Join(w.Tenants, " and ")
+	}
 	const form = "01-02 15:04:05"
 	return fmt.Sprintf("%s, %s, from %s to %s", w.Name, where, w.From.UTC().Format(form), w.Until.UTC().Format(form))
 }

@@ -165,7 +165,9 @@ func (a *Autoscaler) poolNodes() (out []capacity.Node) {
 		n.Occupied = n.Foreign || hasLane[id]
 		n.Uploading = o.Uploading || needsHold(o)
 		n.Ineligible = !o.Eligible
-		if seen := a.engine.Cluster().Node(id); seen != nil && a.unchecked(seen) {
+		seen := a.engine.Cluster().Node(id)
+		n.Reserved = seen != nil && a.engine.IsBooked(seen)
+		if seen != nil && a.unchecked(seen) {
 			n.Grace = check.MaxRun
 		}
 		if n.Phase == capacity.Ready && o.Properties != nil {

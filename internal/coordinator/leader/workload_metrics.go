@@ -61,7 +61,7 @@ func (m *workloadMetrics) labels(w msg.Workload) (tier, tenant string) {
 		m.lostGPUTime.WithLabelValues(w.Tier, w.Tenant)
 		m.idleTimeouts.WithLabelValues(w.Tier, w.Tenant, "warned")
 		m.idleTimeouts.WithLabelValues(w.Tier, w.Tenant, "stopped")
-		for _, cause := range []scheduler.Cause{scheduler.Preempted, scheduler.Resized, scheduler.Moved, scheduler.Drained, scheduler.Maintained, scheduler.Spot} {
+		for _, cause := range []scheduler.Cause{scheduler.Preempted, scheduler.Resized, scheduler.Moved, scheduler.Drained, scheduler.Maintained, scheduler.Reserved, scheduler.Spot} {
 			m.preemptions.WithLabelValues(w.Tier, w.Tenant, string(cause))
 		}
 		for _, state := range []gang.State{gang.Succeeded, gang.Failed, gang.Cancelled} {

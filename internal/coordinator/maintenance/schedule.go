@@ -1,4 +1,5 @@
-// Package maintenance owns the maintenance windows, during which the scheduler keeps gangs off certain nodes.
+// Package maintenance owns the maintenance windows, during which the scheduler keeps gangs off certain nodes, or
+// reserves those nodes for some tenants.
 package maintenance
 
 import (
@@ -22,6 +23,8 @@ type Schedule struct {
 	step   *step.Step
 	engine *feed.Engine
 	nodes  *nodes.Registry
+	// knownTenants lists the tenants that have a token or recorded usage.
+	knownTenants func() []string
 
 	windows *writeset.Table[gang.Window]
 	// lastTicks are the times of the last two calls of WakeLanes, the earlier first.
@@ -29,20 +32,24 @@ type Schedule struct {
 }
 
 // New returns an empty Schedule.
-func New(s *step.Step, engine *feed.Engine, registry *nodes.Registry) *Schedule {
-	return &Schedule{step: s, engine: engine, nodes: registry, windows: writeset.NewTable[gang.Window](s.Writes(), writeset.Window, gang.WindowKey)}
+func New(s *step.Step, engine *feed.Engine, registry *nodes.Registry, knownTenants func() []string) *Schedule {
+	return &Schedule{
+		step: s, engine: engine, nodes: registry, knownTenants: knownTenants,
+		windows: writeset.NewTable[gang.Window](s.Writes(), writeset.Window, gang.WindowKey),
+	}
 }
 
 func (s *Schedule) engineWindow(w *gang.Window) scheduler.Window {
 	return scheduler.Window{
 		Name: w.Name, From: time.UnixMilli(w.From).UTC(), Until: time.UnixMilli(w.Until).UTC(),
-		Nodes: s.coveredNodes(w), Level: w.Level, Domain: w.Domain,
+		Nodes: s.coveredNodes(w), Level: w.Level, Domain: w.Domain, Tenants: w.Tenants,
 	}
 }
 
 // Plan validates and stores a window. It replaces any window of the same name.
 func (s *Schedule) Plan(rec gang.Window) error {
 	rec.Version = gang.SchemaVersion
+	rec.Tenants = slices.Compact(slices.Sorted(slices.Values(rec.Tenants)))
 	err := rec.Validate()
 	if err == nil && !s.nodes.Listed() {
 		err = fmt.Errorf("the new leader has not listed the nodes yet: %w", gang.ErrNotNow)
@@ -55,6 +62,9 @@ func (s *Schedule) Plan(rec gang.Window) error {
 	}
 	if err == nil && rec.Level != "" {
 		err = s.validateDomain(rec.Level, rec.Domain)
+	}
+	if err == nil && len(rec.Tenants) > 0 {
+		err = cmp.Or(s.checkSpelling(rec.Tenants), s.checkDoubleBooking(&rec))
 	}
 	if err == nil {
 		if refused := s.engine.Send(scheduler.WindowSet{Window: s.engineWindow(&rec)}); refused != nil {
@@ -158,6 +168,7 @@ func (s *Schedule) Statuses() []ganginfo.WindowStatus {
 			}
 			status.NodeNames = append(status.NodeNames, name)
 		}
+		s.describeTenants(&status)
 		out = append(out, status)
 	}
 	slices.SortStableFunc(out, func(a, b ganginfo.WindowStatus) int { return cmp.Compare(a.From, b.From) })
@@ -217,11 +228,11 @@ func (s *Schedule) CoverNewNode(id, name string) {
 	}
 }
 
-// WakeLanes schedules a check of idle lanes when a window starts. It does so on two consecutive ticks, because the
+// WakeLanes schedules a check of idle lanes when an ordinary window starts. It does so on two consecutive ticks, because the
 // engine may take the window's nodes out of service only at the end of the first tick.
 func (s *Schedule) WakeLanes() {
 	for _, w := range s.windows.Unordered() {
-		if from := time.UnixMilli(w.From); from.After(s.lastTicks[0]) && !from.After(s.step.Now()) {
+		if from := time.UnixMilli(w.From); len(w.Tenants) == 0 && from.After(s.lastTicks[0]) && !from.After(s.step.Now()) {
 			s.step.Lanes.WakeAll()
 		}
 	}

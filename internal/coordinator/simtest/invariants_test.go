@@ -41,6 +41,8 @@ type history struct {
 	holders map[string]gang.LaneID
 	// coverage counts how often a lane was in each combination of record, Nomad and keeper states.
 	coverage map[laneStates]int
+	// reserved holds the windows that have reserved nodes for a tenant, by name.
+	reserved map[string]*gang.Window
 }
 
 type laneStates struct {
@@ -67,7 +69,10 @@ type laneHistory struct {
 }
 
 func newHistory() history {
-	return history{ended: make(map[gang.ID]gang.State), lanes: make(map[gang.LaneID]*laneHistory), holders: make(map[string]gang.LaneID), coverage: make(map[laneStates]int)}
+	return history{
+		ended: make(map[gang.ID]gang.State), lanes: make(map[gang.LaneID]*laneHistory), holders: make(map[string]gang.LaneID),
+		coverage: make(map[laneStates]int), reserved: make(map[string]*gang.Window),
+	}
 }
 
 func (s *history) lane(id gang.LaneID) *laneHistory {
@@ -128,6 +133,8 @@ func (w *world) checkCommit(ops api.TxnOps) {
 		w.interruptSubmission(key)
 		if name, is := strings.CutPrefix(key, prefix+"lanes/"); is {
 			w.laneWritten(laneOf(name), w.store.value(key))
+		} else if name, is := strings.CutPrefix(key, prefix+"maintenance/"); is {
+			w.windowWritten(name, w.store.value(key))
 		}
 	}
 	for _, key := range w.changed {
@@ -146,6 +153,7 @@ func (w *world) gangWritten(id gang.ID, value []byte) {
 	}
 	now := gang.State(jsonField(value, "state"))
 	w.checkPlacement(id, now)
+	w.checkReservedNodes(id, value)
 	if was, has := w.ended[id]; has && was != now {
 		w.failf("gang %s changed from the terminal state %s to %s", id, was, now)
 	}

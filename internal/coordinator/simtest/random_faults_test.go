@@ -213,9 +213,11 @@ func (w *world) failGPU(n *node) {
 	w.after(w.between(time.Second, 90*time.Second), func() { n.setGPUFailed(gpu, false) })
 }
 
-// makeNodeUnavailable makes a node ineligible, or schedules a maintenance window for it.
+// makeNodeUnavailable makes a node ineligible, reserves it for a tenant, or schedules a maintenance window for it.
 func (w *world) makeNodeUnavailable(n *node) {
-	if w.rng.IntN(2) == 0 {
+	if how := w.rng.IntN(3); how == 0 {
+		w.reserveNode(n)
+	} else if how == 1 {
 		n.ineligible = true
 		n.emitChange()
 		w.after(w.between(time.Second, 60*time.Second), func() {

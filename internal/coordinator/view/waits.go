@@ -122,7 +122,7 @@ func (s *waitSurvey) placedReason(g *gangs.Gang) client.WaitCode {
 // startable reports whether a gang is waiting although it could run. It exempts only the waits that are expected. Any
 // other wait counts, including one that a future scheduling rule adds.
 func (s *waitSurvey) startable(g *gangs.Gang, reason client.WaitCode) bool {
-	if s.deferred(g) || reason == client.WaitReserved || reason == client.WaitMaintenance {
+	if s.deferred(g) || reason == client.WaitReserved || reason == client.WaitMaintenance || reason == client.WaitReservedNodes {
 		return false
 	}
 	if reason == client.WaitBackoff && s.engine.DefersRestart(g.ID()) {

@@ -20,6 +20,8 @@ type classKey struct {
 	need                     gang.Need
 	topology                 gang.Topology
 	spot                     bool
+	// excludedBy identifies the windows that keep the gangs off their nodes.
+	excludedBy string
 	// saveEvery is the checkpoint interval, which determines how much work is lost when a spot node is reclaimed.
 	saveEvery time.Duration
 }
@@ -29,6 +31,7 @@ func keyOf(g *scheduler.GangDemand) classKey {
 	k := classKey{
 		template: s.Template, model: s.Model, gpu: s.GPU, gpus: g.GPUs, perNode: s.GPUsPerNode * s.Sharing(),
 		memoryMiB: s.GPUMemoryMiB, need: s.NodeNeed(), topology: s.Topology, requirements: s.Overrides.RequirementsKey(), runtime: s.Runtime(),
+		excludedBy: g.Excluded.Key,
 	}
 	if s.Checkpoint != nil {
 		k.spot = true
@@ -146,7 +149,10 @@ func (r *round) fits(c *class, o *offer, m *machine) bool {
 	if len(m.freeAfter) < o.slots || m.node != nil && !m.node.Accommodates(m.node.Capacity.Minus(m.node.Foreign), c.need) {
 		return false
 	}
-	return m.node == nil || r.AllowsNode == nil || r.AllowsNode(c.sample.Spec, m.node)
+	if m.node == nil {
+		return true
+	}
+	return !c.sample.Excluded.Has(m.node) && (r.AllowsNode == nil || r.AllowsNode(c.sample.Spec, m.node))
 }
 
 func (s *source) orderable() bool { return s.pool != nil && s.pool.Max > 0 }

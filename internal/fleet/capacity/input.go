@@ -38,6 +38,8 @@ type Node struct {
 	Ineligible bool
 	// Foreign is true if the node runs another job that is not a system job. Such a node is not drained.
 	Foreign bool
+	// Reserved is true if a window reserves the node for some tenants, now or later. Such a node is never surplus.
+	Reserved bool
 	// CachedBytes is the size of the weights on the node's disk.
 	CachedBytes int64
 }

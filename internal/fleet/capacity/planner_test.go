@@ -296,3 +296,25 @@ func BenchmarkPlan(b *testing.B) {
 		})
 	}
 }
+
+func TestPlanner_ReplacesReservedNodesForOtherTenants(t *testing.T) {
+	h := newHarness(t, onDemand())
+	h.join(onDemand(), 1)
+	h.input.Nodes[0].Reserved = true
+	window := scheduler.Window{Name: "paper", From: h.input.Now, Until: h.input.Now.Add(24 * time.Hour), Nodes: []string{h.input.Nodes[0].ID}, Tenants: []string{"lab"}}
+	h.apply(scheduler.WindowSet{Window: window})
+	h.advance(30 * time.Minute)
+	h.requireWanted(1)
+	h.require(len(h.plan.Drains) == 0, "no drain of the idle reserved node")
+	h.submit(1, 8, time.Hour, func(s *gang.Spec) { s.Checkpoint = nil })
+	h.requireWanted(2)
+}
+
+func TestPlanner_OrdersNothingForAGangThatNewNodesWouldExclude(t *testing.T) {
+	h := newHarness(t, onDemand())
+	h.apply(scheduler.WindowSet{Window: scheduler.Window{Name: "paper", From: h.input.Now, Until: h.input.Now.Add(24 * time.Hour), Tenants: []string{"lab"}}})
+	h.submit(1, 8, time.Hour, func(s *gang.Spec) { s.Checkpoint = nil })
+	h.requireWanted(0)
+	h.submit(1, 8, time.Hour, func(s *gang.Spec) { s.Tenant = "lab" })
+	h.requireWanted(1)
+}

@@ -65,7 +65,7 @@ func (r *round) shrink(s *source) {
 	inv.Forecasting = r.forecast.settled() && r.forecast.prediction.gpus > 0
 	var surplus []*machine
 	for _, m := range slices.Backward(s.machines) {
-		if m.node != nil && !m.needed && !m.booked && !m.Foreign && (m.longHeldGPUs == 0 || r.consolidate(m)) {
+		if m.node != nil && !m.needed && !m.booked && !m.Foreign && !m.Reserved && (m.longHeldGPUs == 0 || r.consolidate(m)) {
 			surplus = append(surplus, m)
 		}
 	}

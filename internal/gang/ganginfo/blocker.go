@@ -31,4 +31,5 @@ const (
 	ProtectedFairShare    Protection = "fair_share"      // after the preemption, the blocker's owner would have a smaller share than the pending gang's owner
 	ProtectedNoTurn       Protection = "no_turn"         // as for fair_share, and the two cannot take turns, because the pending gang would not yield later
 	ProtectedSameTenant   Protection = "same_tenant"     // the blocker has the pending gang's tenant and tier
+	ProtectedWindow       Protection = "reserved_nodes"  // a window reserves the blocker's nodes for its tenant
 )

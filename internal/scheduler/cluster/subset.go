@@ -100,6 +100,18 @@ func (c *Cluster) Subsets(names []string) (all Subsets) {
 	return all
 }
 
+// SubsetOf returns an unnamed set of nodes. Unlike a named set, it is valid only until the cluster's nodes change.
+func (c *Cluster) SubsetOf(nodes []*Node) *Subset {
+	s := new(Subset)
+	for _, n := range c.nodes {
+		s.exclude(n, true)
+	}
+	for _, n := range nodes {
+		s.exclude(n, false)
+	}
+	return s
+}
+
 // HasSubset reports whether a named set exists.
 func (c *Cluster) HasSubset(name string) bool { return c.subsets[name] != nil }
 

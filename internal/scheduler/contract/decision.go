@@ -39,6 +39,7 @@ const (
 	Moved      Cause = "moved"
 	Drained    Cause = "drained"
 	Maintained Cause = "maintenance"
+	Reserved   Cause = "reserved" // a window reserves the nodes for other tenants
 	Spot       Cause = "spot"
 )
 
@@ -74,9 +75,14 @@ type Stop struct {
 	OnLoan bool `json:"on_loan,omitempty"`
 	// Trial is set if that loan was a trial run (TrialRun). The gang that For names then need not start at once.
 	Trial bool `json:"trial,omitempty"`
+	// ByWindow is set if the attempt ran on nodes that a window reserves for the preemptor's tenant.
+	ByWindow bool `json:"by_window,omitempty"`
 	// By is the end of the grace period.
 	By time.Time `json:"by,omitzero"`
 }
+
+// Displaces reports whether the stop takes the GPUs away for another gang or tenant.
+func (s *Stop) Displaces() bool { return s != nil && (s.For != "" || s.Cause == Reserved) }
 
 // CallOff cancels a Stop. The attempt, which has not ended yet, continues to run.
 type CallOff struct {

@@ -103,13 +103,22 @@ func DeadlineOf(s *gang.Spec) time.Time {
 
 // Window is a scheduled maintenance window. A gang that would overlap it does not start on its nodes. During the
 // window the nodes accept no members, and gangs that can checkpoint are moved off them.
+//
+// A window with Tenants is a tenant window. Its nodes stay in service, reserved for those tenants, which it admits.
 type Window struct {
 	Name  string    `json:"name"`
 	From  time.Time `json:"from"`
 	Until time.Time `json:"until"`
 	// Nodes lists node IDs. Level and Domain select all nodes of a domain, including nodes that join later. If
 	// neither is set, the window covers the whole cluster.
-	Nodes  []string `json:"nodes,omitempty"`
-	Level  string   `json:"level,omitempty"`
-	Domain string   `json:"domain,omitempty"`
+	Nodes   []string `json:"nodes,omitempty"`
+	Level   string   `json:"level,omitempty"`
+	Domain  string   `json:"domain,omitempty"`
+	Tenants []string `json:"tenants,omitempty"`
 }
+
+// CoversCluster reports whether the window applies to every node.
+func (w *Window) CoversCluster() bool { return len(w.Nodes) == 0 && w.Level == "" }
+
+// Admits reports whether the window reserves its nodes for a tenant.
+func (w *Window) Admits(tenant string) bool { return slices.Contains(w.Tenants, tenant) }

@@ -27,6 +27,7 @@ func (ex *Explainer) runningBlocker(pending *state.Pending) (b ganginfo.Blocker)
 	}
 	gpus := contract.FewestGPUs(pending.Spec)
 	c := protect.Claim{Engine: e, Gang: pending, GPUs: gpus, Guaranteed: entitlement.Of(e).WithinGuarantee(pending, gpus), MaxGround: protect.ByFairShare}
+	c.InWindow = e.ReservedNodes(pending.Spec.Tenant) > 0
 	last := ex.now
 	var drawn map[*preemption.Budget]float64
 	for r := range e.Runs.On(reserved.Holds) {

@@ -8,7 +8,6 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/gang/ganginfo"
-	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/contract"
 	"github.com/gangd/gangd/internal/scheduler/entitlement"
 	"github.com/gangd/gangd/internal/scheduler/placement"
@@ -29,7 +28,7 @@ type Explainer struct {
 	e         *state.Engine
 	now       time.Time
 	shortages map[*shape.Shape]string
-	windows   map[*shape.Shape]*contract.Window
+	windows   map[*shape.Shape][]*contract.Window // caches windowsOnFreeNodes
 	blockers  map[*state.ShapeClass]gang.ID
 	fitting   map[string]int // caches fewestFreeGPUs, keyed by Shape.Key
 	unmatched map[*shape.Shape]bool
@@ -38,7 +37,7 @@ type Explainer struct {
 // New returns an explainer for a time at or after the last event.
 func New(e *state.Engine, now time.Time) *Explainer {
 	return &Explainer{
-		e: e, now: now, shortages: make(map[*shape.Shape]string), windows: make(map[*shape.Shape]*contract.Window), blockers: make(map[*state.ShapeClass]gang.ID),
+		e: e, now: now, shortages: make(map[*shape.Shape]string), windows: make(map[*shape.Shape][]*contract.Window), blockers: make(map[*state.ShapeClass]gang.ID),
 		fitting: make(map[string]int), unmatched: make(map[*shape.Shape]bool),
 	}
 }
@@ -132,6 +131,7 @@ func (ex *Explainer) ReasonOf(pending *state.Pending) ganginfo.WaitReason {
 			r.PreemptsInMillis = next.At.Sub(ex.now).Milliseconds()
 		}
 	}
+	ex.addOwnWindow(pending, &r)
 	return r
 }
 
@@ -182,7 +182,7 @@ func (ex *Explainer) blocker(pending *state.Pending) gang.ID {
 		for _, size := range pending.Sizes {
 			if placed := ex.e.Placer.Place(pending.Timing(ex.e.Now), size); placed != nil && ex.blockers[c] == "" {
 				placed.End = reservation.Never
-				ex.blockers[c] = ex.e.ObstacleTo(placement.Timing{}, placed).By
+				ex.blockers[c] = ex.e.ObstacleTo(reservation.Access{}, placement.Timing{}, placed).By
 			}
 		}
 	}
@@ -216,6 +216,8 @@ func (ex *Explainer) detail(pending *state.Pending) string {
 		}
 	case client.WaitMaintenance:
 		return ex.windowDetail(pending)
+	case client.WaitReservedNodes:
+		return ex.tenantWindowDetail(pending)
 	case client.WaitFairShare:
 		return order.ExplainFairShare(pending)
 	}
@@ -231,33 +233,4 @@ func (ex *Explainer) detail(pending *state.Pending) string {
 		ex.shortages[pending.Shape] = f.DescribeShortage(r, f.Placer.Diagnose(r)) + f.DescribeResourceShortage(r)
 	}
 	return ex.shortages[pending.Shape]
-}
-
-func (ex *Explainer) windowDetail(pending *state.Pending) string {
-	e := ex.e
-	window := ex.nextWindow(pending.Shape)
-	if window == nil || !window.From.After(ex.now) {
-		return "it would overlap a maintenance window on the free nodes"
-	}
-	runTime := time.Duration(e.Shapes.LatestEnd(pending.Timing(e.Now), &pending.Sizes[0], 0) - e.Now.UnixNano())
-	return fmt.Sprintf("it would overlap maintenance window %s, which begins in %s (estimated run time %s)",
-		window.Name, state.TimeUntil(window.From, ex.now), runTime.Round(time.Second))
-}
-
-// nextWindow returns the first maintenance window on the nodes that could take a member of a shape now, or nil.
-func (ex *Explainer) nextWindow(s *shape.Shape) *contract.Window {
-	e := ex.e
-	next, known := ex.windows[s]
-	for i := 0; !known && i < len(s.Sizes); i++ {
-		r := e.Placer.RelaxAvoid(s.Sizes[i].Request)
-		for _, model := range e.Placer.ModelsFor(r) {
-			for _, n := range e.Placer.Eligible(e.Cluster.Root(), r, model, cluster.Free) {
-				if all := e.Windows.Upcoming(n, e.Now); len(all) > 0 && (next == nil || all[0].From.Before(next.From)) {
-					next = all[0]
-				}
-			}
-		}
-	}
-	ex.windows[s] = next
-	return next
 }

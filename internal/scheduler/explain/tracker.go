@@ -8,6 +8,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/contract"
 	"github.com/gangd/gangd/internal/scheduler/fairshare"
+	"github.com/gangd/gangd/internal/scheduler/protect"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
 	"github.com/gangd/gangd/internal/scheduler/stage/admit"
 	"github.com/gangd/gangd/internal/scheduler/stage/order"
 	"github.com/gangd/gangd/internal/scheduler/state"
@@ -75,9 +77,15 @@ func (t *Tracker) classReason(c *state.ShapeClass, head *state.Pending) state.Ob
 	end := e.Now.Add(s.Load + c.All()[0].MinRunTime).UnixNano()
 	reserved := !s.LoadMatters || e.Shapes.FitsWarm(s)
 	defer e.Cluster.Rollback(e.Cluster.Mark())
-	e.Calendar.HideWindows(end)
+	e.Calendar.HideWindowsWhere(func(tl *reservation.Timeline) bool { return tl.NextMaintenance() < end })
 	if len(e.Windows.Planned) > 0 && !e.Shapes.FitsFree(s.Sizes) {
 		return state.Obstacle{Code: client.WaitMaintenance}
+	}
+	if len(e.Windows.Tenants) > 0 {
+		e.Calendar.HideWindows(protect.AccessOf(e, c.All()[0]), e.SpanUntil(end))
+		if !e.Shapes.FitsFree(s.Sizes) {
+			return state.Obstacle{Code: client.WaitReservedNodes}
+		}
 	}
 	if !reserved {
 		e.Calendar.HideReserved(end)

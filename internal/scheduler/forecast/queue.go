@@ -100,7 +100,7 @@ func Startable(r ganginfo.WaitReason) bool {
 
 // predictable reports whether the length of a wait follows from the queue position.
 func predictable(r ganginfo.WaitReason) bool {
-	return Startable(r) && (r.StartsInMillis > 0 || r.Code != client.WaitGPUModel && r.Code != client.WaitMaintenance && r.Code != client.WaitUploading)
+	return Startable(r) && (r.StartsInMillis > 0 || r.Code != client.WaitGPUModel && r.Code != client.WaitMaintenance && r.Code != client.WaitReservedNodes && r.Code != client.WaitUploading)
 }
 
 // Traffic describes the gangs that are expected to join the queue after the snapshot.

@@ -84,12 +84,11 @@ func (s *search) suffices(h *host, v vacancy) bool {
 }
 
 // newSearch starts a search over the nodes that already fit a member and the nodes that have candidates. The entries
-// of each candidate in releases must be adjacent. Nodes with a maintenance window before the preemptor's end are
+// of each candidate in releases must be adjacent. Nodes whose windows rule out the preemptor are
 // skipped. newSearch invalidates the previous search.
 func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, releases []release) *search {
 	s := &sel.search
 	size := q.Size
-	end := q.End
 	s.cutoff = sel.calendar.Cutoff(q.YieldsAt)
 	s.sel = sel
 	s.members = size.Members
@@ -101,7 +100,7 @@ func (sel *Selector) newSearch(q *Query, d *cluster.Domain, model string, releas
 	nodes, _ := sel.calendar.Extent()
 	s.reset(len(free)+len(releases), nodes)
 	for _, n := range free {
-		if !sel.calendar.Timeline(n).HitsWindow(end) {
+		if !sel.calendar.Timeline(n).HitsWindow(q.Access, q.span()) {
 			s.hostOf(n)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
 )
 
 const (
@@ -45,6 +46,8 @@ type victimSet struct {
 type Query struct {
 	Timing placement.Timing
 	Size   placement.Size
+	// Access determines which windows keep the preemptor off their nodes.
+	Access reservation.Access
 	// End is the latest time at which the preemptor would finish, in Unix nanoseconds.
 	End int64
 	// YieldsAt is when the preemptor would give up its GPUs to a reservation. It equals End unless the preemptor only
@@ -56,6 +59,11 @@ type Query struct {
 	Candidates func() []Candidate
 	// Veto returns a victim that the proposed plan must not stop, or nil.
 	Veto func([]Candidate, *placement.Result) Run
+}
+
+// span returns the longest time for which the preemptor would hold its GPUs.
+func (q *Query) span() reservation.Span {
+	return reservation.Span{From: q.Timing.Now.UnixNano(), Until: q.End}
 }
 
 // release is the resources that stopping a candidate frees on one node.
@@ -157,7 +165,7 @@ func (sel *Selector) cheapestIn(q *Query, d *cluster.Domain, model string, relea
 }
 
 // byDomain groups the resources that the candidates would free by domain, cheapest first. It skips nodes that the
-// request cannot use, or that have maintenance before its end. The result is valid until the next call.
+// request cannot use, or whose windows rule it out. The result is valid until the next call.
 func (sel *Selector) byDomain(r placement.Request, model string, domains []*cluster.Domain, all []Candidate, q *Query) [][]release {
 	nodes, _ := sel.calendar.Extent()
 	// positions maps the index of a domain's first node to the domain's position in domains, plus one.
@@ -188,7 +196,7 @@ func (sel *Selector) byDomain(r placement.Request, model string, domains []*clus
 				continue
 			}
 			timeline := sel.calendar.Timeline(n)
-			if gpus := s.GPUs & n.Usable() &^ timeline.ReservedBefore(cutoff); gpus != 0 && !timeline.HitsWindow(q.End) {
+			if gpus := s.GPUs & n.Usable() &^ timeline.ReservedBefore(cutoff); gpus != 0 && !timeline.HitsWindow(q.Access, q.span()) {
 				out[d] = append(out[d], release{&all[i], s, gpus})
 			}
 		}
@@ -205,7 +213,7 @@ func (sel *Selector) verify(q *Query, v *victimSet) (*victimSet, *placement.Resu
 			sel.Vacate(c.Run)
 		}
 		sel.calendar.HideReserved(sel.calendar.Cutoff(q.YieldsAt))
-		sel.calendar.HideWindows(q.End)
+		sel.calendar.HideWindows(q.Access, q.span())
 		placed = sel.placer.Place(q.Timing, q.Size)
 		sel.cluster.Rollback(mark)
 		if placed == nil {

@@ -17,6 +17,7 @@ const (
 	NoGround    Ground = iota
 	ByTier             // the gang's tier preempts the run's tier
 	AsOwner            // the run borrows GPUs that the gang's owner is guaranteed
+	ByWindow           // the run is on nodes that a window reserves for the gang's tenant
 	ByLoan             // the run holds the gang's GPUs on loan, and the loan is due
 	ByMove             // the run continues on other GPUs
 	ByFairShare        // the run's owner has more than its share of their tier
@@ -32,6 +33,8 @@ type Claim struct {
 	GPUs   int
 	// Guaranteed is set if the gang is within a guarantee, and AtQuota if it exceeds a quota.
 	Guaranteed, AtQuota bool
+	// InWindow is set if the gang may take back the nodes that an active window reserves for its tenant.
+	InWindow bool
 	// Stuck is set during a review if the gang may reserve GPUs, but none will be free within MaxDrain.
 	Stuck bool
 	// MaxGround is the last Ground that the claim considers. Only reviews go beyond ByLoan.
@@ -95,6 +98,9 @@ func (c *Claim) Judge(r *state.Run, keepsLanes bool) Verdict {
 		return Verdict{Rule: ganginfo.ProtectedPinned}
 	}
 	v := c.MayStop(r)
+	if v.Ground == ByWindow || v.Rule == ganginfo.ProtectedWindow {
+		return v
+	}
 	if v.Ground == NoGround && c.MaxGround >= ByMove && c.mayMove(r) {
 		v = Verdict{Ground: ByMove}
 	}
@@ -115,6 +121,10 @@ func (c *Claim) MayStop(r *state.Run) (v Verdict) {
 	pending := c.Gang
 	counted := r.Tier
 	switch {
+	case c.InWindow && Intrudes(c.Engine, r, pending.Spec.Tenant):
+		return Verdict{Ground: ByWindow}
+	case c.shieldedByWindow(r):
+		return Verdict{Rule: ganginfo.ProtectedWindow}
 	case c.borrowsGuarantee(r):
 		v.Ground = AsOwner
 		counted = nil
@@ -152,7 +162,9 @@ func (c *Claim) isShort() bool {
 
 // ByTierOnly reports whether the gang may preempt only lower tiers. It then has the same possible victims as any
 // other such gang of its tier.
-func (c *Claim) ByTierOnly() bool { return !c.Guaranteed && !c.AtQuota && c.MaxGround < ByLoan }
+func (c *Claim) ByTierOnly() bool {
+	return !c.Guaranteed && !c.AtQuota && !c.InWindow && c.MaxGround < ByLoan
+}
 
 const (
 	explainPinned     = "is not preemptible"

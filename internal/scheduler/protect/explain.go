@@ -23,6 +23,7 @@ var Explanations = map[ganginfo.Protection]string{
 	ganginfo.ProtectedNoCheckpoint: explainNoCheckpoint,
 	ganginfo.ProtectedMinRun:       explainMinRun,
 	ganginfo.ProtectedFairShare:    explainShare,
+	ganginfo.ProtectedWindow:       explainWindow,
 	ganginfo.ProtectedNoTurn:       explainNoTurn,
 }
 

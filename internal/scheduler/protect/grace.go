@@ -29,7 +29,9 @@ func longestGrace(t *state.Tier) time.Duration {
 }
 
 // OptionalStopGrace returns the grace period for a reclaim or a move, which can wait for a slow save.
-func OptionalStopGrace(r *state.Run) time.Duration { return 2*r.SaveTime() + time.Minute }
+func OptionalStopGrace(r *state.Run) time.Duration { return stopGraceFor(r.SaveTime()) }
+
+func stopGraceFor(save time.Duration) time.Duration { return 2*save + time.Minute }
 
 // Halt describes how a run is stopped, and what that costs.
 type Halt struct {

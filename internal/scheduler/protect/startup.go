@@ -86,7 +86,7 @@ func LostBy(r *state.Run, g contract.Gang, now time.Time) time.Duration {
 	switch {
 	case g.Done > r.Done && !startupOnly:
 		return g.Lost
-	case r.Stop == nil || r.Stop.For == "":
+	case !r.Stop.Displaces():
 		return max(g.Lost, r.Lost)
 	}
 	return max(g.Lost, r.Lost, r.TimeRunning(now), leastLoss)

@@ -42,6 +42,7 @@ func TestRecording_RoundTrip(t *testing.T) {
 	files := map[string][]byte{"new parking": parking(t), "new late node": lateNode(t), "new moves": moves(t), "new loans": loans(t), "released revision 2": []byte(releasedRecording(t, "revision2"))}
 	files["new uploads"] = uploads(t)
 	files["new trial"] = trial(t)
+	files["new tenant window"] = tenantWindow(t)
 	for name, record := range recordings {
 		files["released "+name] = []byte(releasedRecording(t, name))
 		files["new "+name] = record(t)
@@ -347,6 +348,18 @@ func allEventKinds(t *testing.T) []byte {
 		scheduler.Warm{Place: gang.Member{Node: "n6", GPUs: []int{0}}, Model: "wan"},
 		scheduler.Withdraw{ID: "nobody"}, scheduler.Tick{},
 	)
+	return rec.out.Bytes()
+}
+
+// tenantWindow returns a recording that begins before a window, in which an admitted gang stops another tenant's.
+func tenantWindow(t *testing.T) []byte {
+	rules := rules
+	rules.Levels = []string{"spine", "leaf"}
+	rec := &recorder{t: t, e: scheduler.New(rules), at: noon}
+	window := scheduler.Window{Name: "paper", From: noon.Add(time.Minute), Until: noon.Add(time.Hour), Tenants: []string{"lab"}}
+	rec.apply(time.Second, twoGPUs("n1", "l0", nil), newSubmit("old", 1, "high", "t", 2, nil), scheduler.WindowSet{Window: window}, newSubmit("admitted", 2, "low", "lab", 2, nil))
+	rec.startRecording(rules, rec.e.Snapshot())
+	rec.apply(time.Minute, scheduler.Tick{}, scheduler.Release{Seat: scheduler.Seat{ID: "old", Attempt: 1}})
 	return rec.out.Bytes()
 }
 

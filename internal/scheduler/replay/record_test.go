@@ -98,7 +98,7 @@ func TestCodec_RoundTripsEveryKind(t *testing.T) {
 		scheduler.Hold{ID: "g", Held: true}, scheduler.Reorder{{ID: "g", Seq: 3}, {ID: "h", Seq: 4}}, scheduler.Past{Tenant: "t", GPUs: 1.0 / 3},
 		scheduler.Release{Seat: seat}, scheduler.Saved{ID: "g", Attempt: 2, Done: time.Hour}, scheduler.Tick{}, scheduler.Together{scheduler.Tick{}},
 		scheduler.Warm{Place: place[0], Model: "wan"},
-		scheduler.WindowSet{Window: scheduler.Window{Name: "w", From: noon, Until: noon.Add(time.Hour), Nodes: []string{"n"}, Level: "leaf", Domain: "l0"}},
+		scheduler.WindowSet{Window: scheduler.Window{Name: "w", From: noon, Until: noon.Add(time.Hour), Nodes: []string{"n"}, Level: "leaf", Domain: "l0", Tenants: []string{"t"}}},
 		scheduler.WindowGone{Name: "w"},
 		scheduler.Reconfigure{Rules: scheduler.Config{Tenants: []scheduler.Tenant{{Name: "t", MaxGPUs: 8}}}},
 		scheduler.Unsaved{ID: "g", Attempt: 2}, scheduler.ModelLoad{Model: "wan", Load: time.Minute}, scheduler.Progress{ID: "g", Attempt: 2, Remaining: time.Minute},
@@ -113,7 +113,7 @@ func TestCodec_RoundTripsEveryKind(t *testing.T) {
 	want := Step{N: 3, At: noon, Event: all, Refused: "no", Decisions: []scheduler.Decision{
 		scheduler.Start{ID: "g", Attempt: 2, Placement: place, GPUs: 2, Warm: 1, Done: time.Second, Owed: true, Rankings: [][]string{{"a"}}},
 		scheduler.Preload{Place: place[0], Model: "b", Evict: "a"},
-		scheduler.Stop{ID: "g", Attempt: 2, Cause: scheduler.Preempted, Mode: scheduler.Hard, For: "h", To: 4, By: noon}, scheduler.CallOff{ID: "g", Attempt: 2},
+		scheduler.Stop{ID: "g", Attempt: 2, Cause: scheduler.Preempted, Mode: scheduler.Hard, For: "h", To: 4, ByWindow: true, By: noon}, scheduler.CallOff{ID: "g", Attempt: 2},
 		scheduler.Wait{IDs: []gang.ID{"g", "h"}, Code: client.WaitQuota, For: "i"}, scheduler.Reserve{ID: "g", Start: noon, MovedBy: "order"},
 	}}
 	if len(want.Decisions) != len(decisions) {

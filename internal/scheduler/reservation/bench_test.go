@@ -68,7 +68,7 @@ func BenchmarkCalendar(b *testing.B) {
 				}
 			})
 		}
-		run("Earliest", func() *Reservation { return cal.Earliest(timing, sizes, nil) })
-		run("EarliestWarm", func() *Reservation { return cal.EarliestWarm(timing, sizes) })
+		run("Earliest", func() *Reservation { return cal.Earliest(Access{}, timing, sizes, nil) })
+		run("EarliestWarm", func() *Reservation { return cal.EarliestWarm(Access{}, timing, sizes) })
 	}
 }

@@ -38,7 +38,7 @@ type Calendar struct {
 	// The entries of the timelines in stale must be recomputed.
 	times [][]int64
 	stale []*Timeline
-	// withWindows lists the timelines of nodes that have an upcoming maintenance window.
+	// withWindows lists the timelines of nodes that have windows.
 	withWindows []*Timeline
 	// gaps lists the timelines whose entry in times is temporarily set to a gap before their reservations (openGaps).
 	gaps []*Timeline
@@ -60,8 +60,8 @@ type Timeline struct {
 	bookings                 []booking    // the reservations, in queue order
 	lastStart                int64        // the latest From among the reservations
 	dirty                    bool         // set while the timeline is in Calendar.stale
-	// windows lists the upcoming maintenance windows, sorted by start time.
-	windows []Span
+	// windows lists the upcoming windows and the active tenant windows, sorted by start time.
+	windows []Window
 	// scratch is the memory that busy returns its result in.
 	scratch []Span
 }
@@ -81,6 +81,9 @@ type Reservation struct {
 	Holds []Hold
 	index int // its index in Calendar.reservations
 }
+
+// Run returns the span in which the owner is expected to run.
+func (r *Reservation) Run() Span { return Span{r.Start, r.Until} }
 
 // Hold is the part of a reservation on one node.
 type Hold struct {

@@ -25,7 +25,7 @@ func TestConflict_AllowsOnlyBackfillThatEndsInTime(t *testing.T) {
 	cal := calendarOf(c)
 	cal.SetUntil(c.Node("n1"), clustertest.Whole, time.Unix(0, 90))
 	cal.SetUntil(c.Node("n2"), clustertest.Whole, time.Unix(0, 40))
-	r := cal.Earliest(placement.Timing{Work: 10}, []placement.Size{{Request: placement.Request{Members: 2, PerNode: 8, Require: -1}, Slower: 1}}, nil)
+	r := cal.Earliest(Access{}, placement.Timing{Work: 10}, []placement.Size{{Request: placement.Request{Members: 2, PerNode: 8, Require: -1}, Slower: 1}}, nil)
 	if r == nil || r.Start != 40 || r.Until != 50 {
 		t.Fatalf("got the reservation %+v, want one from 40 to 50", r)
 	}
@@ -54,11 +54,11 @@ func TestSlots_FindsGapsBetweenReservations(t *testing.T) {
 		{7, 10, []Span{{6, 10}, {30, 30}, {50, Never}}},
 		{8, 14, []Span{{50, Never}}},
 	} {
-		if got := node.slots(c.gpus, c.duration); !slices.Equal(got, c.want) {
+		if got := node.slots(c.gpus, stay{duration: c.duration}); !slices.Equal(got, c.want) {
 			t.Errorf("%+v: got %v", c, got)
 		}
 	}
-	if got := node.lastFreed(2, 8, 10).Indexes(); !slices.Equal(got, []int{6, 7}) {
+	if got := node.lastFreed(2, 8, stay{duration: 10}).Indexes(); !slices.Equal(got, []int{6, 7}) {
 		t.Errorf("chose GPUs %v, want those that become free last", got)
 	}
 }

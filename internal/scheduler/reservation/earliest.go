@@ -14,8 +14,8 @@ import (
 // option is one size of a gang on one GPU model, with its expected duration there.
 type option struct {
 	placement.Request
-	model    string
-	duration time.Duration
+	model string
+	stay
 }
 
 // slot is a domain and the time from which a gang fits in it.
@@ -28,7 +28,7 @@ type slot struct {
 
 // Renew recomputes the start of a gang's closed reservation from the last decision, on the same GPUs. It returns nil
 // if the reservation is nil or not closed, or if the gang must choose its GPUs again.
-func (cal *Calendar) Renew(r *Reservation, sizes []placement.Size) *Reservation {
+func (cal *Calendar) Renew(a Access, r *Reservation, sizes []placement.Size) *Reservation {
 	if r == nil || r.From != math.MinInt64 || r.FreeGPUs() < r.Idle {
 		return nil
 	}
@@ -45,30 +45,31 @@ func (cal *Calendar) Renew(r *Reservation, sizes []placement.Size) *Reservation 
 		}
 		at = max(at, cal.resourcesAt(h.Timeline, r.Need))
 	}
-	duration := time.Duration(r.Until - r.Start)
+	member := stay{a.Settled(), time.Duration(r.Until - r.Start)}
 	for before := int64(0); before < at; { // Repeat until the GPUs are free on all nodes at the same time.
 		before = at
 		for _, h := range r.Holds {
-			at = h.Timeline.nextFree(h.GPUs, at, duration)
+			at = h.Timeline.nextFree(h.GPUs, at, member)
 		}
 	}
 	if at == Never {
 		return nil
 	}
-	until := After(at, duration)
-	if HitsWindow(r.Holds, until) {
+	until := After(at, member.duration)
+	if HitsWindow(r.Holds, member.access, Span{at, until}) {
 		return nil // The gang must wait until after the window, or may fit elsewhere before it.
 	}
 	return &Reservation{From: math.MinInt64, Start: at, Until: until, Holds: r.Holds}
 }
 
 // Keep returns a copy of an earlier reservation if it is still feasible and lies in the future. Otherwise it returns nil.
-func (cal *Calendar) Keep(r *Reservation, sizes []placement.Size) *Reservation {
+func (cal *Calendar) Keep(a Access, r *Reservation, sizes []placement.Size) *Reservation {
 	at := slices.IndexFunc(sizes, func(size placement.Size) bool { return size.Footprint() == r.gpus() })
 	if at < 0 || r.From <= cal.now.UnixNano() {
 		return nil
 	}
-	same := slot{option: option{cal.placer.RelaxAvoid(sizes[at].Request), r.Holds[0].Timeline.Node.Model, time.Duration(r.Until - r.Start)}, from: r.Start}
+	member := stay{a.Settled(), time.Duration(r.Until - r.Start)}
+	same := slot{option: option{cal.placer.RelaxAvoid(sizes[at].Request), r.Holds[0].Timeline.Node.Model, member}, from: r.Start}
 	if cal.reuseHolds(r, &same) == nil {
 		return nil
 	}
@@ -78,10 +79,10 @@ func (cal *Calendar) Keep(r *Reservation, sizes []placement.Size) *Reservation {
 // Earliest returns the earliest reservation for a gang, or nil. It assumes that running gangs end at their estimates,
 // and that existing reservations go first. It chooses the size that starts first, and among those the size that ends
 // first. last is the gang's previous reservation, or nil.
-func (cal *Calendar) Earliest(t placement.Timing, sizes []placement.Size, last *Reservation) *Reservation {
+func (cal *Calendar) Earliest(a Access, t placement.Timing, sizes []placement.Size, last *Reservation) *Reservation {
 	cal.refresh()
 	best := slot{from: Never, until: Never}
-	for opt := range cal.options(t, sizes) {
+	for opt := range cal.options(a, t, sizes) {
 		cal.placer.Descend(cal.cluster.Root(), -1, opt.Require, func(d *cluster.Domain) bool {
 			return d.NodesWith(cluster.Usable, opt.model, opt.PerNode) >= opt.Members
 		}, func(d *cluster.Domain) {
@@ -91,7 +92,7 @@ func (cal *Calendar) Earliest(t placement.Timing, sizes []placement.Size, last *
 		})
 	}
 	if t.Assumed == 0 { // Otherwise the gang could not start in a gap that only fits its estimate.
-		cal.tryGaps(t, sizes, &best)
+		cal.tryGaps(a, t, sizes, &best)
 	}
 	if best.domain == nil {
 		return nil
@@ -115,7 +116,7 @@ func (cal *Calendar) reuseHolds(last *Reservation, target *slot) []Hold {
 			return nil
 		}
 		for m := h.GPUs; m != 0; m &= m - 1 {
-			if _, free := h.Timeline.freeSince(m.First(), target.from, target.duration); !free || !n.Usable().Has(m&-m) {
+			if _, free := h.Timeline.freeSince(m.First(), target.from, target.stay); !free || !n.Usable().Has(m&-m) {
 				return nil
 			}
 		}
@@ -147,7 +148,7 @@ func Satisfies(r placement.Request, holds []Hold, model string) bool {
 }
 
 // options yields the combinations of size and GPU model that the current cluster might run.
-func (cal *Calendar) options(t placement.Timing, sizes []placement.Size) iter.Seq[option] {
+func (cal *Calendar) options(a Access, t placement.Timing, sizes []placement.Size) iter.Seq[option] {
 	return func(yield func(option) bool) {
 		for _, size := range sizes {
 			r := cal.placer.RelaxAvoid(size.Request)
@@ -155,7 +156,7 @@ func (cal *Calendar) options(t placement.Timing, sizes []placement.Size) iter.Se
 				continue
 			}
 			for _, model := range cal.placer.ModelsFor(r) {
-				if !yield(option{r, model, t.Startup(false) + t.RunTime(size, model)}) {
+				if !yield(option{r, model, stay{a.Settled(), t.Startup(false) + t.RunTime(size, model)}}) {
 					return
 				}
 			}
@@ -204,7 +205,7 @@ func (cal *Calendar) anyGPUs(opt *option) source {
 // is later than limit.
 func (cal *Calendar) whenFree(d *cluster.Domain, opt *option, limit int64) int64 {
 	if len(cal.withWindows) > 0 {
-		return cal.whenOpen(d, opt, limit)
+		return cal.whenBetweenWindows(d, opt, limit)
 	}
 	return cal.whenComplete(cal.anyGPUs(opt), d, opt, limit)
 }
@@ -220,7 +221,7 @@ func (cal *Calendar) chooseAt(target *slot) []Hold {
 	ties := 0
 	cal.anyGPUs(&target.option).scan(target.domain, target.at, func(index int) int64 {
 		a := cal.availability(index, &target.option)
-		if a.at > target.at || (target.inGap || len(cal.withWindows) > 0) && a.Timeline.lastFreed(target.PerNode, target.from, target.duration) == 0 {
+		if a.at > target.at || (target.inGap || len(cal.withWindows) > 0) && a.Timeline.lastFreed(target.PerNode, target.from, target.stay) == 0 {
 			return target.at
 		}
 		open = append(open, a)
@@ -242,18 +243,18 @@ func (cal *Calendar) chooseAt(target *slot) []Hold {
 	}
 	out := make([]Hold, target.Members)
 	for i, a := range open[:target.Members] {
-		out[i] = Hold{a.Timeline, a.Timeline.lastFreed(target.PerNode, target.from, target.duration)}
+		out[i] = Hold{a.Timeline, a.Timeline.lastFreed(target.PerNode, target.from, target.stay)}
 	}
 	return out
 }
 
-// lastFreed chooses k GPUs of a node that are free for a duration starting at a time, preferring those that become
+// lastFreed chooses k GPUs of a node that are free for a stay starting at a time, preferring those that become
 // free last. It returns 0 if there are too few.
-func (tl *Timeline) lastFreed(k int, at int64, duration time.Duration) cluster.Mask {
+func (tl *Timeline) lastFreed(k int, at int64, member stay) cluster.Mask {
 	var free cluster.Mask
 	var since [cluster.MaxGPUsPerNode]int64
 	for m := tl.Node.Usable(); m != 0; m &= m - 1 {
-		if from, ok := tl.freeSince(m.First(), at, duration); ok {
+		if from, ok := tl.freeSince(m.First(), at, member); ok {
 			free = free | m&-m
 			since[m.First()] = from
 		}

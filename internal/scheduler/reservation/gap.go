@@ -3,7 +3,6 @@ package reservation
 import (
 	"cmp"
 	"slices"
-	"time"
 
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/placement"
@@ -14,8 +13,8 @@ import (
 
 // tryGaps replaces best, a slot after all reservations, if the gang can start sooner in a gap and end before the next
 // reservation.
-func (cal *Calendar) tryGaps(t placement.Timing, sizes []placement.Size, best *slot) {
-	for opt := range cal.options(t, sizes) {
+func (cal *Calendar) tryGaps(a Access, t placement.Timing, sizes []placement.Size, best *slot) {
+	for opt := range cal.options(a, t, sizes) {
 		if latestUsefulStart(best.from, best.until, opt.duration) < cal.now.UnixNano() {
 			continue
 		}
@@ -45,7 +44,7 @@ func (cal *Calendar) openGaps(opt *option) {
 			continue
 		}
 		i := tl.Node.Index()
-		first := tl.slots(opt.PerNode, opt.duration)[0].From
+		first := tl.slots(opt.PerNode, opt.stay)[0].From
 		if first < times[i] {
 			times[i] = first
 			cal.gaps = append(cal.gaps, tl)
@@ -73,9 +72,10 @@ func (tl *Timeline) freeBy(at int64) int {
 	return n
 }
 
-// slots returns the possible start times for a member that needs k GPUs for a duration, given the node's runs,
+// slots returns the possible start times for a member that needs k GPUs for a stay, given the node's runs,
 // reservations and windows. Each span holds the first and the last start of a range.
-func (tl *Timeline) slots(k int, duration time.Duration) []Span {
+func (tl *Timeline) slots(k int, member stay) []Span {
+	duration := member.duration
 	changes := make([]change, 0, 32) // the times at which the number of available GPUs changes
 	for m := tl.Node.Usable(); m != 0; {
 		gpu := m.First()
@@ -83,7 +83,7 @@ func (tl *Timeline) slots(k int, duration time.Duration) []Span {
 		m &^= alike
 		at := tl.busyUntil[gpu]
 		n := alike.Count()
-		for _, s := range tl.busy(gpu) {
+		for _, s := range tl.busy(gpu, member) {
 			if s.From > at && s.From-int64(duration) >= at {
 				changes = append(changes, change{at: at, delta: n}, change{at: s.From - int64(duration) + 1, delta: -n})
 			}
@@ -127,9 +127,15 @@ func (tl *Timeline) alike(gpu int) cluster.Mask {
 	return alike
 }
 
-// busy returns a GPU's reservations and maintenance windows, sorted by start. The result is valid until the next call.
-func (tl *Timeline) busy(gpu int) []Span {
-	out := append(tl.scratch[:0], tl.windows...)
+// busy returns a GPU's reservations, and the windows that a stay must avoid, sorted by start. The result is valid until
+// the next call.
+func (tl *Timeline) busy(gpu int, member stay) []Span {
+	out := tl.scratch[:0]
+	for i := range tl.windows {
+		if s, closed := tl.windows[i].closedTo(member); closed {
+			out = append(out, s)
+		}
+	}
 	for _, s := range tl.bookings {
 		if s.gpus.Has(1 << gpu) {
 			out = append(out, Span{s.reservation.From, s.reservation.Until})
@@ -140,26 +146,26 @@ func (tl *Timeline) busy(gpu int) []Span {
 	return out
 }
 
-// freeSince reports whether a GPU is free for a duration from a time on, and since when.
-func (tl *Timeline) freeSince(gpu int, at int64, duration time.Duration) (since int64, free bool) {
+// freeSince reports whether a GPU is free for a stay from a time on, and since when.
+func (tl *Timeline) freeSince(gpu int, at int64, member stay) (since int64, free bool) {
 	since = tl.busyUntil[gpu]
-	for _, s := range tl.busy(gpu) {
+	for _, s := range tl.busy(gpu, member) {
 		if s.Until <= at {
 			since = max(since, s.Until)
-		} else if s.From < After(at, duration) {
+		} else if s.From < After(at, member.duration) {
 			return 0, false
 		}
 	}
 	return since, since <= at
 }
 
-// nextFree returns a lower bound, at or after at, on when the GPUs are free for a duration. It returns at itself if
+// nextFree returns a lower bound, at or after at, on when the GPUs are free for a stay. It returns at itself if
 // they are free then.
-func (tl *Timeline) nextFree(gpus cluster.Mask, at int64, duration time.Duration) int64 {
+func (tl *Timeline) nextFree(gpus cluster.Mask, at int64, member stay) int64 {
 	for m := gpus; m != 0; m &= m - 1 {
 		at = max(at, tl.busyUntil[m.First()])
-		for _, s := range tl.busy(m.First()) {
-			if s.From < After(at, duration) && at < s.Until {
+		for _, s := range tl.busy(m.First(), member) {
+			if s.From < After(at, member.duration) && at < s.Until {
 				at = s.Until
 			}
 		}

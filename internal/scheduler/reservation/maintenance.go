@@ -2,10 +2,9 @@ package reservation
 
 import (
 	"cmp"
+	"math"
 	"slices"
-	"time"
 
-	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/placement"
 )
@@ -13,43 +12,45 @@ import (
 // Span is a time interval, in Unix nanoseconds.
 type Span struct{ From, Until int64 }
 
-// SetWindows replaces a node's upcoming maintenance windows, which are ordered by start.
-func (cal *Calendar) SetWindows(tl *Timeline, windows []Span) {
-	tl.windows = windows
-	at := slices.Index(cal.withWindows, tl)
-	switch {
-	case at < 0 && len(tl.windows) > 0:
-		cal.withWindows = append(cal.withWindows, tl)
-	case at >= 0 && len(tl.windows) == 0:
-		cal.withWindows = slices.Delete(cal.withWindows, at, at+1)
-	}
-}
-
-// HitsWindow reports whether any node of a placement has a maintenance window that begins before end.
-func HitsWindow(holds []Hold, end int64) bool {
-	return slices.ContainsFunc(holds, func(h Hold) bool { return h.Timeline.HitsWindow(end) })
-}
-
-// HitsWindow reports whether the node has a maintenance window that begins before end.
-func (tl *Timeline) HitsWindow(end int64) bool {
-	return len(tl.windows) > 0 && tl.windows[0].From < end
-}
-
-// HideWindows marks the free GPUs of nodes that have a maintenance window before end as allocated. Call it within a
-// cluster trial.
-func (cal *Calendar) HideWindows(end int64) {
-	for _, tl := range cal.withWindows {
-		if free := tl.Node.Free(); free != 0 && tl.HitsWindow(end) {
-			cal.cluster.Allocate(tl.Node, free, gang.Need{})
-		}
-	}
-}
-
 // change is an event in a sweep over time: from at on, the availability in a group changes by delta.
 type change struct {
 	at    int64
 	group int
 	delta int
+}
+
+// whenBetweenWindows is whenFree for a cluster with windows. It first lets each node wait out its own windows, which is
+// much cheaper than whenOpen. That result is exact unless a node that was ready sooner is in a window by then.
+func (cal *Calendar) whenBetweenWindows(d *cluster.Domain, opt *option, limit int64) int64 {
+	now := cal.now.UnixNano()
+	afterWindows := func(index int) availability {
+		a := cal.availability(index, opt)
+		if a.at != Never {
+			a.at = a.Timeline.afterWindows(max(a.at, now), opt.stay)
+		}
+		return a
+	}
+	at := cal.whenComplete(source{cal.times[opt.PerNode-1], afterWindows}, d, opt, limit)
+	closesBefore := func(tl *Timeline) bool {
+		return tl.afterWindows(at, opt.stay) > at && tl.afterWindows(now, opt.stay) <= at
+	}
+	if at != Never && slices.ContainsFunc(cal.withWindows, closesBefore) {
+		return cal.whenOpen(d, opt, limit)
+	}
+	return at
+}
+
+// afterWindows returns the first time, from at on, at which the node's windows let a stay begin.
+func (tl *Timeline) afterWindows(at int64, member stay) int64 {
+	for before := int64(math.MinInt64); before != at; {
+		before = at
+		for i := range tl.windows {
+			if s, closed := tl.windows[i].closedTo(member); closed && s.From < After(at, member.duration) && at < s.Until {
+				at = s.Until
+			}
+		}
+	}
+	return at
 }
 
 // whenOpen is whenFree for nodes whose availability may be interrupted by maintenance
@@ -65,7 +66,7 @@ func (cal *Calendar) whenOpen(d *cluster.Domain, opt *option, limit int64) int64
 		if opt.Segment > 0 && i > 0 && !placement.SameLeaf(o.Timeline.Node, open[i-1].Timeline.Node) {
 			group++
 		}
-		changes = o.Timeline.appendChanges(changes, group, opt.PerNode, max(o.at, cal.now.UnixNano()), opt.duration)
+		changes = o.Timeline.appendChanges(changes, group, opt.PerNode, max(o.at, cal.now.UnixNano()), opt.stay)
 	}
 	slices.SortFunc(changes, func(a, tl change) int { return cmp.Compare(a.at, tl.at) })
 	counts := make([]int, group+1)
@@ -82,13 +83,13 @@ func (cal *Calendar) whenOpen(d *cluster.Domain, opt *option, limit int64) int64
 	return Never
 }
 
-// appendChanges appends the times at which a node becomes able, or stops being able, to start a member of k GPUs and
-// the given duration. The node is free no earlier than from.
-func (tl *Timeline) appendChanges(out []change, group, k int, from int64, duration time.Duration) []change {
+// appendChanges appends the times at which a node becomes able, or stops being able, to start a member of k GPUs for
+// a stay. The node is free no earlier than from.
+func (tl *Timeline) appendChanges(out []change, group, k int, from int64, member stay) []change {
 	if !tl.hasReservations && len(tl.windows) == 0 {
 		return append(out, change{from, group, 1})
 	}
-	for _, s := range tl.slots(k, duration) {
+	for _, s := range tl.slots(k, member) {
 		if s.Until < from {
 			continue
 		}

@@ -8,7 +8,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/placement"
 )
 
-// Opening is a time in which a warm lane is expected to be free. Until is when a reservation or a maintenance window
+// Opening is a time in which a warm lane is expected to be free. Until is when a reservation or an ordinary window
 // takes the lane, or Never.
 type Opening struct {
 	Hold
@@ -45,12 +45,9 @@ func (cal *Calendar) Openings(model string, r placement.Request, limit int64) (o
 
 // opening returns when some GPUs are free of their holders and of the reservations that begin by limit.
 func (tl *Timeline) opening(gpus cluster.Mask, now, limit int64) Opening {
-	o := Opening{Hold: Hold{tl, gpus}, From: now, Until: Never}
+	o := Opening{Hold: Hold{tl, gpus}, From: now, Until: tl.NextMaintenance()}
 	for m := gpus; m != 0; m &= m - 1 {
 		o.From = max(o.From, tl.busyUntil[m.First()])
-	}
-	if len(tl.windows) > 0 {
-		o.Until = tl.windows[0].From
 	}
 	for _, b := range tl.bookings {
 		switch {

@@ -9,21 +9,21 @@ import (
 
 // EarliestWarm returns the earliest reservation on lanes that have the gang's model
 // loaded, or nil if there are too few of them.
-func (cal *Calendar) EarliestWarm(t placement.Timing, sizes []placement.Size) *Reservation {
+func (cal *Calendar) EarliestWarm(a Access, t placement.Timing, sizes []placement.Size) *Reservation {
 	t.Load = 0
-	return cal.earliestOnLanes(t, sizes, false)
+	return cal.earliestOnLanes(a, t, sizes, false)
 }
 
 // EarliestParked is EarliestWarm on the lanes that have the model loaded or parked.
-func (cal *Calendar) EarliestParked(t placement.Timing, sizes []placement.Size) *Reservation {
+func (cal *Calendar) EarliestParked(a Access, t placement.Timing, sizes []placement.Size) *Reservation {
 	t.Load = t.Wake
-	return cal.earliestOnLanes(t, sizes, true)
+	return cal.earliestOnLanes(a, t, sizes, true)
 }
 
-func (cal *Calendar) earliestOnLanes(t placement.Timing, sizes []placement.Size, orParked bool) *Reservation {
+func (cal *Calendar) earliestOnLanes(a Access, t placement.Timing, sizes []placement.Size, orParked bool) *Reservation {
 	cal.refresh()
 	var best *Reservation
-	for o := range cal.options(t, sizes) {
+	for o := range cal.options(a, t, sizes) {
 		limit := Never - 1
 		if best != nil {
 			limit = latestUsefulStart(best.Start, best.Until, o.duration)
@@ -40,7 +40,7 @@ func (cal *Calendar) earliestOnLanes(t placement.Timing, sizes []placement.Size,
 		for i, l := range lanes {
 			r.Holds[i] = l.Hold
 		}
-		if !HitsWindow(r.Holds, r.Until) {
+		if !HitsWindow(r.Holds, o.access, r.Run()) {
 			best = r
 		}
 	}
@@ -146,7 +146,7 @@ func (cal *Calendar) firstLane(index int, pool cluster.Lanes, o *option) availab
 		for m := gpus; m != 0; m &= m - 1 {
 			at = max(at, tl.expected(m.First()))
 		}
-		if at < best.at && !tl.HitsWindow(After(at, o.duration)) {
+		if at < best.at && !tl.HitsWindow(o.access, Span{at, After(at, o.duration)}) {
 			best = availability{Hold{tl, gpus}, at}
 		}
 	}

@@ -15,6 +15,8 @@ type Table struct {
 	Feasibility
 	models *Models
 	ByKey  map[string]*Shape
+	// WindowKey returns a suffix for a gang's key, so that tenant windows treat all gangs of a shape alike. It may be nil.
+	WindowKey func(contract.Gang) string
 }
 
 // NewTable returns a table without shapes.
@@ -38,6 +40,9 @@ func (t *Table) Of(g contract.Gang) (*Shape, error) {
 	}
 	if g.Upload == contract.UploadAtHome {
 		key += fmt.Sprintf(" at %q", g.Home)
+	}
+	if t.WindowKey != nil {
+		key += t.WindowKey(g)
 	}
 	known := t.ByKey[key]
 	if known != nil && !known.Unresolved() {

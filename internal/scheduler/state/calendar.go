@@ -19,20 +19,24 @@ func (e *Engine) ResetCalendar() {
 	e.Cache.Invalidate(UntilReservation)
 }
 
-// HideUnavailable marks the GPUs that are reserved or in maintenance before until as allocated. Call it within a cluster trial.
-func (e *Engine) HideUnavailable(until int64) {
+// HideUnavailable marks the GPUs that reservations or windows keep from a gang that runs until a time as allocated.
+// Call it within a cluster trial.
+func (e *Engine) HideUnavailable(a reservation.Access, until int64) {
 	e.Calendar.HideReserved(until)
-	e.Calendar.HideWindows(until)
+	e.Calendar.HideWindows(a, e.SpanUntil(until))
 }
 
 // ObstacleTo returns the reservation or maintenance window in the way of a placement, if any.
-func (e *Engine) ObstacleTo(t placement.Timing, placed *placement.Result) Obstacle {
+func (e *Engine) ObstacleTo(a reservation.Access, t placement.Timing, placed *placement.Result) Obstacle {
 	holds := e.Calendar.HoldsOf(placed.Members)
 	if r := e.Calendar.Conflict(placed.Size.Need, holds, t.AssumedEnd(placed.End)); r != nil {
 		return Obstacle{client.WaitReserved, r.Owner}
 	}
-	if reservation.HitsWindow(holds, placed.End) {
+	if slices.ContainsFunc(holds, func(h reservation.Hold) bool { return h.Timeline.NextMaintenance() < placed.End }) {
 		return Obstacle{Code: client.WaitMaintenance}
+	}
+	if reservation.HitsWindow(holds, a, e.SpanUntil(placed.End)) {
+		return Obstacle{Code: client.WaitReservedNodes}
 	}
 	return Obstacle{}
 }

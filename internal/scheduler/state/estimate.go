@@ -71,16 +71,16 @@ func (e *Engine) ExtendGuessedEnds() {
 	}
 }
 
-// longestTried is the longest expected run time with which a gang gets a trial run. It leaves a margin below
+// LongestTried is the longest expected run time with which a gang gets a trial run. It leaves a margin below
 // contract.TrialRun, because a learned estimate is only a median.
-const longestTried = 10 * time.Minute
+const LongestTried = 10 * time.Minute
 
 // MayTry reports whether a gang is expected to end within a trial run, at any of its sizes and speeds. A gang that has
 // outlasted one trial run gets no other.
 func (p *Pending) MayTry() bool {
 	run := max(p.Estimate-p.Done, p.Lost)
 	if !p.Spec.LearnedEstimate {
-		return run <= longestTried // The default estimate does not depend on the GPUs.
+		return run <= LongestTried // The default estimate does not depend on the GPUs.
 	}
 	slower := 0.0
 	for i := range p.Sizes {
@@ -90,5 +90,5 @@ func (p *Pending) MayTry() bool {
 	for _, s := range p.Shape.Speed {
 		speed = min(speed, s)
 	}
-	return float64(run)*slower/speed <= float64(longestTried)
+	return float64(run)*slower/speed <= float64(LongestTried)
 }

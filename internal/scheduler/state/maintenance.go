@@ -18,7 +18,9 @@ type Maintenance struct {
 	Planned  []contract.Window // sorted by start time
 	// NextChange is when a window next begins or ends.
 	NextChange time.Time
-	// Closed holds the reported state of the nodes that are in a window, keyed by node ID.
+	// Tenants lists, sorted, the tenants that any planned window admits.
+	Tenants []string
+	// Closed holds the reported state of the nodes that are in an ordinary window, keyed by node ID.
 	Closed map[string]*cluster.Spec
 }
 
@@ -35,14 +37,18 @@ func (m *Maintenance) Expire(now time.Time) bool {
 	return true
 }
 
-// FindNextChange updates NextChange.
-func (m *Maintenance) FindNextChange(now time.Time) {
+// Refresh updates NextChange and Tenants.
+func (m *Maintenance) Refresh(now time.Time) {
 	next := Wakeup{Now: now}
+	var tenants []string
 	for _, w := range m.Planned {
 		next.Add(w.From)
 		next.Add(w.Until)
+		tenants = append(tenants, w.Tenants...)
 	}
 	m.NextChange = next.At
+	slices.Sort(tenants)
+	m.Tenants = slices.Compact(tenants)
 }
 
 // RemoveNode drops the state of a node that has left the cluster.
@@ -56,7 +62,7 @@ func (m *Maintenance) Observed(n *cluster.Node) cluster.Spec {
 	return n.Spec
 }
 
-// Overlay marks an observed node as draining if it is in a window.
+// Overlay marks an observed node as draining if it is in an ordinary window.
 func (m *Maintenance) Overlay(s cluster.Spec, now time.Time) cluster.Spec {
 	w := m.Active(&s, now)
 	if w == nil {
@@ -73,7 +79,8 @@ func (m *Maintenance) Overlay(s cluster.Spec, now time.Time) cluster.Spec {
 	return s
 }
 
-func (m *Maintenance) covers(w *contract.Window, s *cluster.Spec) bool {
+// Covers reports whether a window applies to a node.
+func (m *Maintenance) Covers(w *contract.Window, s *cluster.Spec) bool {
 	if slices.Contains(w.Nodes, s.ID) {
 		return true
 	}
@@ -84,33 +91,38 @@ func (m *Maintenance) covers(w *contract.Window, s *cluster.Spec) bool {
 	return known && at < len(s.Domains) && s.Domains[at] == w.Domain
 }
 
-// Active returns the window that a node is in, or nil.
+// Active returns the ordinary window that a node is in, or nil.
 func (m *Maintenance) Active(s *cluster.Spec, now time.Time) *contract.Window {
 	for i := range m.Planned {
-		if w := &m.Planned[i]; !w.From.After(now) && m.covers(w, s) {
+		if w := &m.Planned[i]; len(w.Tenants) == 0 && !w.From.After(now) && m.Covers(w, s) {
 			return w
 		}
 	}
 	return nil
 }
 
-// Upcoming lists a node's future windows, sorted by start time.
+// Upcoming lists a node's future windows and its active tenant windows, sorted by start time.
 func (m *Maintenance) Upcoming(n *cluster.Node, now time.Time) (out []*contract.Window) {
 	for i := range m.Planned {
-		if w := &m.Planned[i]; w.From.After(now) && m.covers(w, &n.Spec) {
+		if w := &m.Planned[i]; (w.From.After(now) || len(w.Tenants) > 0) && m.Covers(w, &n.Spec) {
 			out = append(out, w)
 		}
 	}
 	return out
 }
 
-// Schedule enters a node's future windows in the calendar.
+// Schedule enters a node's Upcoming windows in the calendar.
 func (m *Maintenance) Schedule(n *cluster.Node, now time.Time) {
-	var spans []reservation.Span
+	var windows []reservation.Window
 	for _, w := range m.Upcoming(n, now) {
-		spans = append(spans, reservation.Span{From: w.From.UnixNano(), Until: w.Until.UnixNano()})
+		windows = append(windows, InCalendar(w))
 	}
-	m.calendar.SetWindows(m.calendar.Timeline(n), spans)
+	m.calendar.SetWindows(m.calendar.Timeline(n), windows)
+}
+
+// InCalendar converts a window to the calendar's form.
+func InCalendar(w *contract.Window) reservation.Window {
+	return reservation.Window{Span: reservation.Span{From: w.From.UnixNano(), Until: w.Until.UnixNano()}, Tenants: w.Tenants}
 }
 
 // MustLeave reports whether a node's gangs must move elsewhere.

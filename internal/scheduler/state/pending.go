@@ -124,7 +124,8 @@ func (p *Pending) ResetPosition() {
 }
 
 // Phase is the rule under which a pass evaluates a gang. ByShare is the normal order within a tier. The other phases
-// let a gang go ahead of higher tiers: within a guarantee, under its tier's min_share, or under the flood limit.
+// let a gang go ahead of higher tiers: within a guarantee, under its tier's min_share, under the flood limit, or on nodes
+// that a window reserves for its tenant.
 type Phase int
 
 const (
@@ -132,6 +133,7 @@ const (
 	ByGuarantee
 	ByMinShare
 	ByFlood
+	ByWindow
 )
 
 // Promise holds a gang's last reported start, and the state that bounds the delay from wrong estimates.

@@ -118,10 +118,15 @@ func (q *Queue) Amend(pending *Pending, change func()) {
 
 func (q *Queue) addReshaped(pending *Pending) {
 	pending.Accepted = true
+	q.RefreshShape(pending)
+	q.Add(pending)
+}
+
+// RefreshShape recomputes the shape of a gang that is not in the queue.
+func (q *Queue) RefreshShape(pending *Pending) {
 	if s, err := q.Shapes.Of(pending.Gang); err == nil {
 		pending.SetShape(s)
 	}
-	q.Add(pending)
 }
 
 // ResolveShapes gives a shape to the gangs that arrived before any suitable node.

@@ -81,7 +81,7 @@ func (t *RunTable) remove(r *Run) {
 	}
 	r.Tier.RemoveRun(r)
 	t.shapes.Release(r.Shape)
-	if r.Stop != nil && r.Stop.For != "" || r.Lost > 0 {
+	if r.Stop.Displaces() || r.Lost > 0 {
 		t.Preempted[r.ID] = r
 	}
 }

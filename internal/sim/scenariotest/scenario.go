@@ -2,6 +2,7 @@ package scenariotest
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -105,6 +106,15 @@ func (s *Scenario) Stream(tenant string, gpus int, duration, until time.Duration
 // Drafts adds a series of interactive gangs named draft, each of 8 GPUs and 30 seconds.
 func (s *Scenario) Drafts(count int, from, every time.Duration) {
 	s.Gang("draft", "app", 8, from, 30*time.Second, Interactive, Series(count, every))
+}
+
+// Reserve adds a window that reserves nodes for a tenant. It is planned at the time planned.
+func (s *Scenario) Reserve(tenant string, planned, from, until time.Duration, nodes ...string) {
+	quoted := make([]string, len(nodes))
+	for i, node := range nodes {
+		quoted[i] = strconv.Quote(node)
+	}
+	s.Block("maintenance for-"+tenant, "tenants = [%q]; at = %q; from = %q; until = %q; nodes = [%s]", tenant, planned, from, until, strings.Join(quoted, ", "))
 }
 
 // Outage takes the given nodes down for a period.

@@ -59,7 +59,7 @@ const windowPath = (name) => `/v1/maintenance/${encodeURIComponent(name)}`;
 
 /** @param {string} name @param {API.Summary} summary */
 export const deleteWindowAction = (name, { role }) => role === "operator" && button("Delete", () =>
-  openDialog("Delete this window?", h("p", {}, "The nodes of ", code(name), " will take gangs again."),
+  openDialog("Delete this window?", h("p", {}, "The nodes of ", code(name), " will take all gangs again."),
     { label: "Delete window", style: "danger", done: `Deleted ${name}`, run: () => send("DELETE", windowPath(name)) }));
 
 /** @param {API.Summary} summary @param {string} [node] */
@@ -81,14 +81,18 @@ function windowDialog({ levels = [], windows, now_ms: now }, node) {
   const target = h("input", { required: true, pattern: ".*[^\\s,].*", value: node });
   scope.onchange = () => (target.disabled = scope.value === "*");
   const [from, until] = [localTimeInput(now + hour), localTimeInput(now + 2 * hour)];
+  const tenants = h("input", { name: "tenants", placeholder: "none" });
   const run = () => {
     if (windows?.some((w) => w.name === name.value)) throw new Error(`A window named ${name.value} already exists.`);
     const covered = scope.value ? { level: scope.value, domain: target.value.trim() } : { nodes: target.value.match(/[^\s,]+/g) };
-    return send("PUT", windowPath(name.value), { from_ms: Date.parse(from.value), until_ms: Date.parse(until.value), ...(target.disabled ? {} : covered) });
+    const times = { from_ms: Date.parse(from.value), until_ms: Date.parse(until.value) };
+    return send("PUT", windowPath(name.value), { ...times, tenants: tenants.value.match(/[^\s,]+/g) ?? undefined, ...(target.disabled ? {} : covered) });
   };
   openDialog("Schedule maintenance", [
     h("p", {}, "Gangs start on these nodes only if they should end in time. When the window begins, gangs that can checkpoint move away. The others keep running, so drain the nodes before you work on them."),
     field("Name", name),
     h("div", { class: "pair" }, field("Scope", scope), field("Node names, or domain", target), field("From (local time)", from), field("Until", until)),
+    field("Reserve for tenants (optional)", tenants),
+    h("p", {}, "With tenants, the nodes stay in service for them. Other gangs save and leave in time. One that cannot save loses its work once those tenants need its GPUs."),
   ], { label: "Schedule", done: "Maintenance scheduled", run });
 }

@@ -17,7 +17,11 @@ declare namespace API {
     name: string; priority: number; running: number; waiting: number; oldest_ms?: number; starts?: number; median_wait_ms?: number;
     target_wait_ms?: number; met?: number; first_steps?: number; attempts?: number; warm_attempts?: number; median_first_step_ms?: number;
   }
-  interface Window { name: string; from_ms: number; until_ms: number; node_names?: string[]; level?: string; domain?: string }
+  interface Window {
+    name: string; from_ms: number; until_ms: number; node_names?: string[]; level?: string; domain?: string;
+    tenants?: string[]; unknown_tenants?: string[]; obstacles?: WindowObstacle[]; more_obstacles?: number;
+  }
+  interface WindowObstacle { id: string; tenant: string; gpus: number; preemptible: boolean; unsaved_ms: number; end_ms?: number }
   interface Quarantine { uuid: string; since_ms: number; why: string; gang?: string; node?: string; index: number }
 
   interface GPUMap { nodes: MapNode[]; uses: GPUUse[] }

@@ -16,6 +16,10 @@ event {
   kind = "drain"
   node = "n"
 }
+maintenance "paper" {
+  from  = "1h"
+  until = "2h"
+}
 
 checkpoints {}
 start {}

@@ -30,7 +30,7 @@ func backsOffUntil(pending *state.Pending) time.Time { return pending.Submitted.
 // RestartsAt returns when a preempted gang may use the free GPUs again. The time is zero or in the past if it is not
 // backing off.
 func RestartsAt(e *state.Engine, pending *state.Pending) time.Time {
-	if pending.Displaced.Payback == 0 {
+	if pending.Displaced.Payback == 0 || e.ReservedNodes(pending.Spec.Tenant) > 0 {
 		return time.Time{}
 	}
 	gpus := pending.FewestGPUs()

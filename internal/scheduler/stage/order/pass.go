@@ -32,6 +32,9 @@ type Pass struct {
 	// Lender is the last gang that was evaluated early because it had lent its GPUs. It may reserve GPUs, like a gang
 	// at the front.
 	Lender *state.Pending
+	// WindowHeads lists the first gang that each active tenant window admits but cannot start. These gangs may reserve
+	// GPUs, like a gang at the front.
+	WindowHeads []*state.Pending
 	// BlocksAll is the first blocked gang under Policy.NoBackfill. No gang behind it may start.
 	BlocksAll *state.Pending
 }

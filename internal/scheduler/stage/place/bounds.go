@@ -81,6 +81,9 @@ func reservationStarts(e *state.Engine) []int64 {
 	for _, pending := range e.Windows.Planned {
 		times = append(times, max(pending.From.UnixNano(), now))
 	}
+	if len(e.Windows.Tenants) > 0 {
+		times = append(times, now) // A tenant window can exclude a gang long before it begins.
+	}
 	times = append(times, reservation.Never)
 	slices.Sort(times)
 	*memoized = slices.Compact(times)

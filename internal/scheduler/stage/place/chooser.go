@@ -2,12 +2,14 @@ package place
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/placement"
 	"github.com/gangd/gangd/internal/scheduler/protect"
+	"github.com/gangd/gangd/internal/scheduler/reservation"
 	"github.com/gangd/gangd/internal/scheduler/stage/admit"
 	"github.com/gangd/gangd/internal/scheduler/stage/order"
 	"github.com/gangd/gangd/internal/scheduler/state"
@@ -34,6 +36,7 @@ type Chooser struct {
 	DoubtsWait bool
 	Sizes      []placement.Size
 	Evictions  EvictionRules
+	Access     reservation.Access
 
 	Best *Option
 	// Obstacle is the first reservation or maintenance window that ruled out a start. CouldStart is set if the gang
@@ -53,7 +56,8 @@ func NewChooser(p *order.Pass, pending *state.Pending, phase state.Phase) *Choos
 	if len(c.Sizes) == 0 && !pending.Spec.Warmup {
 		c.Sizes = pending.Sizes
 	}
-	if pending == p.Lender {
+	c.Access = protect.AccessOf(p.Engine, pending)
+	if pending == p.Lender || slices.Contains(p.WindowHeads, pending) {
 		c.Front = p.Engine.Config.Policy.Reservations() > 0
 	}
 	if pending.IsOrgHead() {
@@ -78,7 +82,7 @@ func (c *Chooser) accessFor(pending *state.Pending) evictionLevel {
 	switch {
 	case pending.Spec.Warmup:
 		return warmupLanes
-	case !pending.Shape.LoadMatters, c.Phase == state.ByGuarantee, c.Phase == state.ByFlood:
+	case !pending.Shape.LoadMatters, c.Phase == state.ByGuarantee, c.Phase == state.ByFlood, c.Phase == state.ByWindow:
 		return allLanes
 	case !c.Front:
 		return spareLanes

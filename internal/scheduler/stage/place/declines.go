@@ -5,6 +5,7 @@ import (
 
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/contract"
+	"github.com/gangd/gangd/internal/scheduler/protect"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 	"github.com/gangd/gangd/internal/scheduler/stage/admit"
 	"github.com/gangd/gangd/internal/scheduler/stage/order"
@@ -43,6 +44,6 @@ func declines(p *order.Pass, pending *state.Pending) bool {
 		return false
 	}
 	defer e.Cluster.Rollback(e.Cluster.Mark())
-	e.Calendar.HideWindows(e.Now.Add(pending.Shape.Load + pending.MinRunTime).UnixNano())
+	e.Calendar.HideWindows(protect.AccessOf(e, pending), e.SpanUntil(e.Now.Add(pending.Shape.Load+pending.MinRunTime).UnixNano()))
 	return e.Shapes.FitsFree(admit.AllowedSizes(pending))
 }

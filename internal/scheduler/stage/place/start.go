@@ -96,16 +96,16 @@ func (c *Chooser) fitWith(t placement.Timing, size placement.Size) (*placement.R
 	if placed == nil {
 		return nil, state.Obstacle{}
 	}
-	obstacle := e.ObstacleTo(t, placed)
+	obstacle := e.ObstacleTo(c.Access, t, placed)
 	if obstacle.Code == "" {
 		return placed, obstacle
 	}
 	mark := e.Cluster.Mark()
 	e.Calendar.HideReserved(t.AssumedEnd(placed.End))
-	e.Calendar.HideWindows(placed.End)
+	e.Calendar.HideWindows(c.Access, e.SpanUntil(placed.End))
 	placed = e.Placer.Place(t, size)
 	e.Cluster.Rollback(mark)
-	if placed == nil || e.ObstacleTo(t, placed).Code != "" {
+	if placed == nil || e.ObstacleTo(c.Access, t, placed).Code != "" {
 		return nil, obstacle
 	}
 	return placed, obstacle

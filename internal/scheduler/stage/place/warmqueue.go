@@ -8,6 +8,7 @@ import (
 
 	"github.com/gangd/gangd/internal/scheduler/contract"
 	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/protect"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 	"github.com/gangd/gangd/internal/scheduler/stage/admit"
 	"github.com/gangd/gangd/internal/scheduler/stage/order"
@@ -52,7 +53,7 @@ func projectWarmStarts(e *state.Engine, class *state.ShapeClass) map[*state.Pend
 		pending := line.gangs[0]
 		line.gangs = line.gangs[1:]
 		if !e.Calendar.Has(pending.Reservation) && admit.Runnable(e, pending) {
-			start, found := lanes.take(pending)
+			start, found := lanes.take(pending, protect.AccessOf(e, pending))
 			if !found {
 				line.gangs = nil // The line's other gangs need the same lanes.
 			} else if pending.Subqueue.Class == class {
@@ -144,7 +145,7 @@ func paceOn(e *state.Engine, lane reservation.Hold) float64 {
 }
 
 // take gives a gang the first free lanes of the size at which it ends soonest. It reports false if it cannot start by the limit.
-func (w warmLanes) take(pending *state.Pending) (best warmStart, found bool) {
+func (w warmLanes) take(pending *state.Pending, a reservation.Access) (best warmStart, found bool) {
 	timing := pending.Timing(w.now)
 	for i := range pending.Sizes {
 		size := &pending.Sizes[i]
@@ -155,7 +156,9 @@ func (w warmLanes) take(pending *state.Pending) (best warmStart, found bool) {
 		last := lanes[size.Members-1]
 		run := timing.Restore + timing.RunTime(*size, last.Timeline.Node.Model)
 		end := reservation.After(last.From, run)
-		closes := slices.ContainsFunc(lanes[:size.Members], func(l *warmLane) bool { return l.Until < end })
+		closes := slices.ContainsFunc(lanes[:size.Members], func(l *warmLane) bool {
+			return l.Until < end || l.Timeline.HitsWindow(a, reservation.Span{From: last.From, Until: end})
+		})
 		if last.From <= w.limit && !closes && (!found || end < reservation.After(best.at, best.run)) {
 			best = warmStart{at: last.From, run: run, size: size, inGap: last.Until != reservation.Never}
 			found = true

@@ -5,6 +5,7 @@ import (
 
 	"github.com/gangd/gangd/internal/scheduler/contract"
 	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/protect"
 	"github.com/gangd/gangd/internal/scheduler/stage/admit"
 	"github.com/gangd/gangd/internal/scheduler/stage/order"
 	"github.com/gangd/gangd/internal/scheduler/stage/place"
@@ -17,7 +18,7 @@ func MaySearch(c *place.Chooser) bool {
 	pending := c.Gang
 	e := c.Engine
 	key := searchKey(c)
-	if len(pending.Tier.Preempts) == 0 && key.Tenant == nil || !allowedToPreempt(c) {
+	if len(pending.Tier.Preempts) == 0 && key.Tenant == nil && !mayClearWindow(c, protect.AsOwner) || !allowedToPreempt(c) {
 		return false
 	}
 	if c.Front {

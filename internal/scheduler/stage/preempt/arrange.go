@@ -27,7 +27,10 @@ func (s *victimSearch) arrange(chosen []preemption.Candidate, placed *placement.
 		if v.Ground != protect.ByMove && v.Ground != protect.ByEnd {
 			v.Next = resize.Shrink(s.Chooser.Pass, v.Run, placed.Size.Need, holds)
 		}
-		if v.Grace > protect.Grace(s.Gang.Tier) && reservation.HitsWindow(holds, reservation.After(placed.End, v.Grace)) {
+		if v.Grace > protect.Grace(s.Gang.Tier) && reservation.HitsWindow(holds, s.Access, s.Engine.SpanUntil(reservation.After(placed.End, v.Grace))) {
+			return nil, v.Run
+		}
+		if v.Ground == protect.ByWindow && !s.takesReservedNode(v.Run, holds) {
 			return nil, v.Run
 		}
 		victims = append(victims, &v)
@@ -71,7 +74,7 @@ func (s *victimSearch) limitSaves(victims []*protect.Victim) {
 	}
 	left = max(left, protect.Grace(pending.Tier))
 	for _, v := range victims {
-		if v.Optional || v.Grace <= left {
+		if v.Optional || v.Ground == protect.ByWindow || v.Grace <= left {
 			continue
 		}
 		v.Grace = left

@@ -30,11 +30,13 @@ func backfillBoundsOf(e *state.Engine, class *state.ShapeClass) *backfillBounds 
 	}
 	return backfillBoundsMemo.Get(e, class, func() *backfillBounds {
 		rules := place.BackfillEvictionRules(e, class.Tier, s)
+		access := protect.AccessOf(e, class.All()[0])
+		hideUnavailable := func(until int64) { e.HideUnavailable(access, until) }
 		bounds := &backfillBounds{longest: -1, runTimes: make([]time.Duration, len(s.Sizes))}
 		for i := range s.Sizes {
-			bounds.runTimes[i] = place.LongestRun(e, &rules, s.Sizes[i], e.HideUnavailable)
+			bounds.runTimes[i] = place.LongestRun(e, &rules, s.Sizes[i], hideUnavailable)
 			bounds.longest = max(bounds.longest, bounds.runTimes[i])
-			if len(e.Windows.Planned) > 0 && bounds.runTimes[i] >= 0 {
+			if len(e.Windows.Planned) > 0 && bounds.runTimes[i] > 0 {
 				bounds.longest = max(bounds.longest, place.LongestRun(e, &rules, s.Sizes[i], e.Calendar.HideReserved))
 			}
 			bounds.preempts = bounds.preempts || hasVictims(e, &rules, &s.Sizes[i])

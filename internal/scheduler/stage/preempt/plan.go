@@ -44,7 +44,7 @@ func Begin(p *order.Pass, pending *state.Pending, o *place.Option, phase state.P
 	p.Commit(plan, pending)
 	e.Plans.RecordPreemption(e.Now)
 	for _, v := range o.Victims {
-		s := contract.Stop{Cause: contract.Preempted, Mode: v.Mode, For: pending.ID, Optional: v.Optional, OnLoan: v.Ground == protect.ByLoan, By: plan.GraceEnd}
+		s := contract.Stop{Cause: contract.Preempted, Mode: v.Mode, For: pending.ID, Optional: v.Optional, OnLoan: v.Ground == protect.ByLoan, ByWindow: v.Ground == protect.ByWindow, By: plan.GraceEnd}
 		if v.Next != nil {
 			s.Cause = contract.Resized
 			s.To = v.Next.Size.GPUs()

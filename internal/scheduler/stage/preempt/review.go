@@ -56,7 +56,7 @@ func Review(c *place.Chooser) {
 		return // All runs are short, so the rules for warm lanes bound the gang's wait, and cause fewer loads.
 	}
 	if !allowedToPreempt(c) || !slices.ContainsFunc(e.Runs.ByEnd, func(r *state.Run) bool {
-		return urgent || pending.Tier.Outranks(r) || r.Spec.Checkpoint != nil || protect.MayRecall(e, r, pending)
+		return urgent || mayClearWindow(c, protect.ByMove) || pending.Tier.Outranks(r) || r.Spec.Checkpoint != nil || protect.MayRecall(e, r, pending)
 	}) {
 		return
 	}
@@ -128,7 +128,7 @@ func keepDraining(c *place.Chooser) bool {
 	e := c.Engine
 	last := c.Gang.Reservation
 	if last == nil || last.Start <= e.Now.UnixNano() || e.Step.LostCapacity || e.Step.Reconfigured ||
-		reservation.HitsWindow(last.Holds, last.Until) || e.Calendar.Conflict(gang.Need{}, last.Holds, last.Until) != nil {
+		reservation.HitsWindow(last.Holds, c.Access.Settled(), last.Run()) || e.Calendar.Conflict(gang.Need{}, last.Holds, last.Until) != nil {
 		return false
 	}
 	r := &reservation.Reservation{From: last.Start, Start: last.Start, Until: last.Until, Holds: last.Holds}

@@ -44,6 +44,7 @@ func newSearch(c *place.Chooser, size placement.Size, upTo protect.Ground) victi
 	size.Request = c.Engine.Placer.RelaxAvoid(size.Request)
 	return victimSearch{Chooser: c, size: size, claim: protect.Claim{
 		Engine: c.Engine, Gang: c.Gang, GPUs: size.GPUs(), Guaranteed: reclaims(c, size.GPUs()), AtQuota: admit.OverQuota(c.Gang), MaxGround: upTo,
+		InWindow: mayClearWindow(c, upTo),
 	}}
 }
 
@@ -63,7 +64,11 @@ func OfferPreemption(c *place.Chooser, size placement.Size) {
 
 // option returns the result of the search, or nil.
 func (s *victimSearch) option() *place.Option {
-	chosen, placed := s.choose()
+	return s.optionFor(s.choose())
+}
+
+// optionFor returns the option that displaces the chosen runs for a placement. It returns nil if placed is nil.
+func (s *victimSearch) optionFor(chosen []preemption.Candidate, placed *placement.Result) *place.Option {
 	if placed == nil {
 		return nil
 	}
@@ -84,7 +89,7 @@ func (s *victimSearch) option() *place.Option {
 	if o.Action == place.Wait {
 		start := e.Now.Add(o.Delay).UnixNano()
 		o.Reservation = &reservation.Reservation{From: start, Start: start, Until: reservation.After(placed.End, o.Delay), Holds: o.Holds}
-		if reservation.HitsWindow(o.Holds, o.Reservation.Until) {
+		if reservation.HitsWindow(o.Holds, s.Access.Settled(), o.Reservation.Run()) {
 			return nil
 		}
 	}
@@ -114,12 +119,14 @@ func (s *victimSearch) victim(r *state.Run) protect.Victim {
 	e := s.Engine
 	v := protect.Victim{Run: r}
 	starting := r.FirstStepOverdue(&e.Config, e.Now) && e.Now.Before(protect.StartProtectedUntil(r, s.Gang.Tier))
-	if r.Stop == nil && !starting {
+	if r.Stop == nil && (!starting || s.intrudes(r)) {
 		v.Verdict = s.claim.Judge(r, s.sameLanes(r) || s.staysParked(r))
 	}
 	switch {
 	case s.claim.MaxGround == protect.ByEnd && r.End.After(e.Now) && (v.Ground == protect.NoGround && r.End.Sub(e.Now) <= contract.MaxDrain || v.From.After(r.End)):
 		v.Verdict = protect.Verdict{Ground: protect.ByEnd, From: r.End}
+	case v.Ground == protect.ByWindow:
+		v.Halt = protect.HaltByWindow(r, s.Gang.Tier, e.Now, e.Config.Policy)
 	case v.Ground != protect.NoGround:
 		v.Halt = protect.HaltFor(r, s.Gang.Tier, v.Optional, e.Now, e.Config.Policy)
 	}
@@ -188,7 +195,7 @@ func (s *victimSearch) candidates(limit int) (out []preemption.Candidate, trunca
 	if !general {
 		models := e.UsableModels(pending.Shape)
 		for _, r := range e.Runs.ByEnd {
-			if (r.Tier.Priority <= pending.Tier.Priority || pending.Tier.Outranks(r) || protect.MayRecall(e, r, pending) || s.claim.MaxGround == protect.ByEnd) &&
+			if (r.Tier.Priority <= pending.Tier.Priority || pending.Tier.Outranks(r) || protect.MayRecall(e, r, pending) || s.intrudes(r) || s.claim.MaxGround == protect.ByEnd) &&
 				slices.Contains(models, r.GPU) && s.Evictions.MayPreemptIn(r.Shape.Pool(&r.Size), &s.size) {
 				add(r)
 			}
@@ -264,7 +271,7 @@ func (s *victimSearch) search(candidates []preemption.Candidate, domains func(mo
 		yields = min(yields, e.Now.Add(protect.MinHoldTime(&e.Config, s.Gang)).UnixNano())
 	}
 	chosen, placed, truncated := e.Selector.ChooseVictims(&preemption.Query{
-		Timing: s.Timing, Size: *size, End: end, YieldsAt: yields,
+		Timing: s.Timing, Size: *size, Access: s.accessAgainst(candidates), End: end, YieldsAt: yields,
 		Candidates: func() []preemption.Candidate { return candidates }, Domains: domains, Veto: s.veto,
 	})
 	e.Counts.CutSearches += truncated
@@ -317,7 +324,7 @@ func (s *victimSearch) unreservedFit() *placement.Result {
 	defer e.Cluster.Rollback(e.Cluster.Mark())
 	end := e.Calendar.Cutoff(e.Shapes.LatestEnd(s.Timing, &s.size, protect.Grace(s.Gang.Tier)))
 	e.Calendar.HideReserved(s.Timing.AssumedEnd(end))
-	e.Calendar.HideWindows(end)
+	e.Calendar.HideWindows(s.Access, e.SpanUntil(end))
 	return e.Placer.Place(s.Timing, s.size)
 }
 

@@ -29,7 +29,7 @@ func AwaitFaster(c *place.Chooser) {
 		if saved <= contract.MaxWait || pending.Shape.SpeedOn(model) < contract.MuchFaster*pending.Shape.SpeedOn(start.Target.GPU) {
 			continue
 		}
-		r := e.Calendar.Earliest(c.Timing, []placement.Size{size}, pending.Reservation)
+		r := e.Calendar.Earliest(c.Access, c.Timing, []placement.Size{size}, pending.Reservation)
 		if r != nil && r.Start > e.Now.UnixNano() && state.StartOf(r, e.Now).Sub(pending.Submitted) <= saved/savedPerWait {
 			c.Best = &place.Option{Action: place.Wait, Reservation: r}
 			c.CouldStart = false

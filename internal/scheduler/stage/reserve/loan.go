@@ -167,7 +167,7 @@ func LoanOption(c *place.Chooser) *place.Option {
 		e.Calendar.HideReservedWhere(func(r *reservation.Reservation) bool {
 			return r.Start < until || !canLend(e, e.Queue.Holder(r), pending.Tier, true)
 		})
-		e.Calendar.HideWindows(e.Shapes.LatestEnd(c.Timing, &size, 0))
+		e.Calendar.HideWindows(c.Access, e.SpanUntil(e.Shapes.LatestEnd(c.Timing, &size, 0)))
 		placed := e.Placer.Place(c.Timing, size)
 		e.Cluster.Rollback(mark)
 		if placed != nil {

@@ -24,7 +24,7 @@ func KeepWaiting(c *place.Chooser) bool {
 	if DrainsTooLong(c, pending.Reservation) {
 		return false
 	}
-	if r := c.Engine.Calendar.Keep(pending.Reservation, c.Sizes); r != nil {
+	if r := c.Engine.Calendar.Keep(c.Access, pending.Reservation, c.Sizes); r != nil {
 		c.Best = &place.Option{Action: place.Wait, Reservation: r}
 		c.Unchanged = true
 	}
@@ -44,13 +44,13 @@ func OfferWarmWait(c *place.Chooser, closed *reservation.Reservation) {
 		offerWait(c, closed)
 		return
 	}
-	if r := e.Calendar.EarliestWarm(c.Timing, c.Sizes); r != nil && r.Start > e.Now.UnixNano() {
+	if r := e.Calendar.EarliestWarm(c.Access, c.Timing, c.Sizes); r != nil && r.Start > e.Now.UnixNano() {
 		offerWait(c, r)
 	}
 	if !c.Gang.Shape.AnyParked(e.Cluster) {
 		return
 	}
-	if r := e.Calendar.EarliestParked(c.Timing, c.Sizes); r != nil && r.Start > e.Now.UnixNano() && c.Evictions.Allows(r) {
+	if r := e.Calendar.EarliestParked(c.Access, c.Timing, c.Sizes); r != nil && r.Start > e.Now.UnixNano() && c.Evictions.Allows(r) {
 		offerWait(c, r)
 	}
 }
@@ -62,10 +62,10 @@ func OfferColdWait(c *place.Chooser, closed *reservation.Reservation) {
 	if closed != nil {
 		offerWait(c, closed)
 	} else if !pending.Shape.LoadMatters {
-		if r := e.Calendar.Earliest(c.Timing, c.Sizes, pending.Reservation); r != nil {
+		if r := e.Calendar.Earliest(c.Access, c.Timing, c.Sizes, pending.Reservation); r != nil {
 			offerWait(c, r)
 		}
-	} else if r := e.Calendar.Earliest(c.Timing, c.Sizes, nil); r != nil && r.Start > e.Now.UnixNano() && c.Evictions.Allows(r) {
+	} else if r := e.Calendar.Earliest(c.Access, c.Timing, c.Sizes, nil); r != nil && r.Start > e.Now.UnixNano() && c.Evictions.Allows(r) {
 		offerWait(c, r)
 	}
 }

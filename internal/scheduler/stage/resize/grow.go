@@ -7,6 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/contract"
 	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/protect"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 	"github.com/gangd/gangd/internal/scheduler/stage/admit"
 	"github.com/gangd/gangd/internal/scheduler/stage/order"
@@ -61,7 +62,7 @@ func largerPlacement(p *order.Pass, r *state.Run) (best *placement.Result) {
 		lanes.HideForbidden(&size)
 		e.Selector.Vacate(r)
 		e.Calendar.HideReserved(reservation.Never)
-		e.Calendar.HideWindows(e.Shapes.LatestEnd(timing, &size, save))
+		e.Calendar.HideWindows(protect.AccessOf(e, pending).Settled(), e.SpanUntil(e.Shapes.LatestEnd(timing, &size, save)))
 		var placed *placement.Result
 		for _, from := range []place.Source{place.OnWarm, place.OnParked, place.Anywhere} {
 			if restricted, possible := from.Restrict(e.Cluster, r.Shape, size); possible && placed == nil {

@@ -26,7 +26,7 @@ func Destination(e *state.Engine, r *state.Run, speed float64) (best *placement.
 	timing := pending.Timing(e.Now.Add(r.SaveTime() + r.UploadTime))
 	defer e.Cluster.Rollback(e.Cluster.Mark())
 	end := e.Calendar.Cutoff(e.Shapes.LatestEnd(timing, &size, 0))
-	e.Calendar.HideWindows(end)
+	e.Calendar.HideWindows(protect.AccessOf(e, pending).Settled(), e.SpanUntil(end))
 	// The run may use the GPUs of a reservation that waits for this run anyway, which loses little.
 	e.Calendar.HideReservedWhere(func(res *reservation.Reservation) bool {
 		return res.From < e.Calendar.Cutoff(0) || res.From < end && !res.Overlaps(r.Place)

@@ -7,6 +7,7 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 	"github.com/gangd/gangd/internal/scheduler/placement"
+	"github.com/gangd/gangd/internal/scheduler/protect"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 	"github.com/gangd/gangd/internal/scheduler/stage/order"
 	"github.com/gangd/gangd/internal/scheduler/state"
@@ -25,7 +26,8 @@ func Shrink(p *order.Pass, v *state.Run, need gang.Need, taken []reservation.Hol
 			continue
 		}
 		end := e.Now.Add(time.Duration(float64(v.Estimate-v.CompletedRunTime(e.Now)) * size.Slower)).UnixNano()
-		if holds := e.Calendar.HoldsOf(members); !reservation.HitsWindow(holds, end) && reservation.Satisfies(size.Request, holds, v.GPU) {
+		access := protect.AccessOf(e, v.AsRequeued(e.Now))
+		if holds := e.Calendar.HoldsOf(members); !reservation.HitsWindow(holds, access, e.SpanUntil(end)) && reservation.Satisfies(size.Request, holds, v.GPU) {
 			best = &placement.Result{Members: members, Size: size, GPU: v.GPU, End: end}
 		}
 	}
