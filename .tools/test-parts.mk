@@ -5,7 +5,7 @@
 #   NAME.e2e     its top-level tests in ./e2e
 #   NAME.tagged  the name prefix of its tests in other packages, which have the build tag "full"
 
-PARTS := gangs failures saves unattended weights images jobspecs training video-models engines sglang moderation production autoscaling python guides browser upgrade vuln
+PARTS := gangs failures saves unattended weights images jobspecs training video-models engines sglang moderation production autoscaling whatif python guides browser upgrade vuln
 
 gangs.about := long cases of placement, warm lanes, videos and rollouts
 gangs.e2e   := TestGangs TestLanes TestRollouts
@@ -66,6 +66,9 @@ production.tagged := TestOpenTofu_
 autoscaling.about := the Nomad Autoscaler with a simulated cloud
 autoscaling.needs := autoscaler
 autoscaling.e2e   := TestAutoscaling
+
+whatif.about := the replay of ten busy minutes, compared with what was measured
+whatif.e2e   := TestWhatIf
 
 python.about := the Python package, installed from its wheel and from git
 python.needs := hatchling

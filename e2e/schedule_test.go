@@ -21,7 +21,7 @@ var queues = [][]string{
 	{
 		"TestCoreGangs", "TestCoreStoredData", "TestCoreGeneratedRuns",
 		"TestGangs", "TestDisturbances", "TestAutoscaling", "TestTenants", "TestEngines", "TestRestore", "TestRelease", "TestJobspecs",
-		"TestImages", "TestPythonPackage", "TestRollouts", "TestProduction", "TestHosts",
+		"TestImages", "TestPythonPackage", "TestRollouts", "TestProduction", "TestHosts", "TestWhatIf",
 	},
 }
 

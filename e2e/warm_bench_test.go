@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
-	"io"
 	"math"
 	"math/rand/v2"
 	"os"
@@ -94,14 +93,10 @@ func overloadTrace() []arrival {
 }
 
 func (c *testCluster) submitArrival(a arrival) {
-	body := fmt.Sprintf(`{"name": %q, "template": %[1]q, "tier": %q, "gpus": 1, "checkpoint": {"every": "10s"},
-		"params": {"steps": %d, "step_ms": 1000, "frames": 1, "clips": 1, "width": 64, "height": 64}}`, a.model, a.tier, a.seconds)
-	resp, err := c.client.Post(c.gangdURL+"/v1/gangs", "application/json", strings.NewReader(body))
-	must(c.t, err)
-	defer resp.Body.Close()
-	if reply, err := io.ReadAll(resp.Body); err != nil || resp.StatusCode/100 != 2 {
-		c.t.Fatalf("submit: %s: %s (%v)", resp.Status, reply, err)
-	}
+	c.submitJSON(map[string]any{
+		"name": a.model, "template": a.model, "tier": a.tier, "gpus": 1, "checkpoint": map[string]any{"every": "10s"},
+		"params": map[string]any{"steps": a.seconds, "step_ms": 1000, "frames": 1, "clips": 1, "width": 64, "height": 64},
+	})
 }
 
 func (c *testCluster) simulateArrivals(trace []arrival) report.Row {

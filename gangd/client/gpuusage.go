@@ -2,10 +2,6 @@ package client
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
-	"io"
-	"iter"
 	"net/http"
 )
 
@@ -82,43 +78,8 @@ type UnusedGPUTime struct {
 	UnavailableMillis int64  `json:"unavailable_ms" jsonschema:"Unhealthy, on a node that takes no gangs, held by another Nomad job, or without a leader"`
 }
 
-// TraceJob is a finished gang as a job for the simulator.
-type TraceJob struct {
-	ID             string `json:"id"`
-	Accepted       int64  `json:"accepted"`
-	GPUs           int    `json:"gpus"`
-	RunMillis      int64  `json:"run_ms"`
-	EstimateMillis int64  `json:"estimate_ms,omitempty"`
-	Tenant         string `json:"tenant"`
-	Tier           string `json:"tier"`
-	Model          string `json:"model"`
-}
-
 // GPUUsage reports GPU time and cost. A tenant token sees only its own tenant, and its
 // organization's totals.
 func (c *Client) GPUUsage(ctx context.Context, q GPUUsageQuery) (GPUUsage, error) {
 	return call[GPUUsage](ctx, c, http.MethodGet, q.path("/v1/usage/gpu"), nil)
-}
-
-// Trace streams the gangs that ran and finished in the range, archived ones included, in no
-// particular order. Period and By must be empty. An error means that the trace is incomplete.
-func (c *Client) Trace(ctx context.Context, q GPUUsageQuery) iter.Seq2[TraceJob, error] {
-	return func(yield func(TraceJob, error) bool) {
-		resp, err := c.open(ctx, request{method: http.MethodGet, path: q.path("/v1/usage/trace")})
-		if err != nil {
-			yield(TraceJob{}, err)
-			return
-		}
-		defer resp.Body.Close()
-		for lines := json.NewDecoder(resp.Body); err == nil; {
-			var job TraceJob
-			err = lines.Decode(&job)
-			if err == nil && !yield(job, nil) {
-				return
-			}
-		}
-		if err != io.EOF {
-			yield(TraceJob{}, fmt.Errorf("the trace is incomplete (see the leader's log): %w", err))
-		}
-	}
 }

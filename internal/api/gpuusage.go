@@ -12,6 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/auth"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/gang/ganginfo"
+	"github.com/gangd/gangd/internal/history"
 )
 
 const (
@@ -27,6 +28,10 @@ type Reports interface {
 	Usage(ctx context.Context, q ganginfo.UsageQuery) (ganginfo.UsageReport, error)
 	// Finished returns the finished gangs that are still in Consul.
 	Finished(ctx context.Context) ([]ganginfo.Status, error)
+	// Unfinished returns the other gangs.
+	Unfinished(ctx context.Context) ([]ganginfo.Status, error)
+	// Setup returns the nodes, the policy and the learned times.
+	Setup(ctx context.Context) (history.Setup, error)
 	// Plan predicts what submitting the gangs would do, and changes nothing.
 	Plan(ctx context.Context, specs []gang.Spec) (client.Plan, error)
 }
@@ -50,8 +55,11 @@ func (s *Server) reportRoutes() []rest.Route {
 			Summary: "Predict where and when gangs would start, without submitting them",
 			Request: client.GangRequest{}, Responses: rest.Responses{200: client.Plan{}}, Errors: []int{400, 413, 415, 422}},
 		{Method: "GET", Path: "/v1/usage/trace", Serve: limited(maxTraces, s.exportTrace), Access: rest.ViewersAndTenants, Mode: rest.Stream, ID: "getTrace",
-			Summary:   "Stream finished gangs as JSON lines with id, accepted, gpus, run_ms, estimate_ms, tenant, tier and model",
+			Summary:   "Stream finished gangs as JSON lines with id, accepted, gpus, run_ms, estimate_ms, tenant, tier, model and load_ms",
 			Responses: rest.Responses{200: rest.File{jsonLines}}, Params: traceParameters, Errors: []int{400}},
+		{Method: "GET", Path: "/v1/usage/history", Serve: limited(maxTraces, s.exportHistory), Access: rest.Viewers, Mode: rest.Stream, ID: "getHistory",
+			Summary:   "Stream the nodes, policy and gangs that gangd whatif replays; the format may change between releases",
+			Responses: rest.Responses{200: rest.File{jsonLines}}, Params: historyParameters, Errors: []int{400}},
 	}
 }
 

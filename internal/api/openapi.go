@@ -45,6 +45,7 @@ var parameters = map[string]object{
 	"video_status":    queryParameter("status", "Filter by status", object{"type": "string", "enum": video.Statuses()}),
 	"code":            queryParameter("code", "Filter by wait code", object{"type": "string"}),
 	"array":           queryParameter("array", "Filter by array ID", object{"type": "string"}),
+	"start":           queryParameter("start", "Start of the period; by default, the oldest gang", object{"type": "string", "format": "date-time"}),
 	"from":            queryParameter("from", "First UTC date or month, such as 2026-03-14 or 2026-03", object{"type": "string", "pattern": datePattern}),
 	"to":              queryParameter("to", "Last UTC date or month, inclusive", object{"type": "string", "pattern": datePattern}),
 	"period":          queryParameter("period", "Length of each row's period", object{"type": "string", "enum": usagePeriods, "default": "month"}),

@@ -10,6 +10,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/gang/ganginfo"
+	"github.com/gangd/gangd/internal/history"
 )
 
 // fakeReports has work of the tenants acme and other, both in Consul and in the archive.
@@ -27,6 +28,10 @@ func (fakeReports) Usage(_ context.Context, q ganginfo.UsageQuery) (out ganginfo
 func (fakeReports) Plan(context.Context, []gang.Spec) (client.Plan, error) {
 	return client.Plan{Gangs: []client.PlannedGang{{Victims: []client.Victim{{ID: string(ourGang), Tenant: "acme"}, {ID: string(theirGang), Tenant: "other"}}}}}, nil
 }
+
+func (fakeReports) Setup(context.Context) (history.Setup, error) { return history.Setup{}, nil }
+
+func (fakeReports) Unfinished(context.Context) ([]ganginfo.Status, error) { return nil, nil }
 
 func (fakeReports) Finished(context.Context) ([]ganginfo.Status, error) {
 	return []ganginfo.Status{{Record: gang.Record{ID: ourGang, Tenant: "acme", RunMillis: 1}}, {Record: gang.Record{ID: theirGang, Tenant: "other", RunMillis: 1}}}, nil
@@ -64,4 +69,14 @@ func TestTrace_IncompleteExportIsAnError(t *testing.T) {
 		}
 	}
 	t.Error("the trace ended without an error")
+}
+
+func TestHistory_IsNotForTenants(t *testing.T) {
+	a := newSecuredAgentWith(t, Options{Reports: fakeReports{}, Archive: fakeReports{}})
+	if status, body := a.call(t, a.acme, "GET", "/v1/usage/history", ""); status != 403 {
+		t.Errorf("a tenant got %d %s, want 403", status, body)
+	}
+	if status, body := a.call(t, a.operator, "GET", "/v1/usage/history?start=yesterday", ""); status != 400 {
+		t.Errorf("an invalid start got %d %s, want 400", status, body)
+	}
 }

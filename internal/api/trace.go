@@ -10,6 +10,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/gang/ganginfo"
+	"github.com/gangd/gangd/internal/history"
 )
 
 const (
@@ -42,29 +43,52 @@ func (s *Server) exportTrace(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	w.Header().Set("Content-Type", jsonLines)
-	w.WriteHeader(http.StatusOK)
-	_ = http.NewResponseController(w).Flush() // a forwarding agent has a timeout for the response header
-	out := json.NewEncoder(w)
-	sent := make(map[gang.ID]bool)
-	send := func(g ganginfo.Status) error {
-		if job, selected := traceJob(&g, &q); selected && !sent[g.ID] && inOrganization(g.Tenant) {
+	setup, err := s.reports.Setup(ctx)
+	if err != nil {
+		return err
+	}
+	out := startJSONLines(w)
+	converter := history.NewConverter(&setup, time.Time{})
+	s.streamGangs(ctx, w, r, recent, q.Covers, func(g *ganginfo.Status) error {
+		if job, selected := traceJob(converter, g, &q); selected && inOrganization(g.Tenant) {
 			return out.Encode(job)
 		}
 		return nil
-	}
-	for _, g := range recent {
-		if send(g) != nil {
-			return nil // the client has disconnected
+	})
+	return nil
+}
+
+func startJSONLines(w http.ResponseWriter) *json.Encoder {
+	w.Header().Set("Content-Type", jsonLines)
+	w.WriteHeader(http.StatusOK)
+	_ = http.NewResponseController(w).Flush() // a forwarding agent has a timeout for the response header
+	return json.NewEncoder(w)
+}
+
+// streamGangs calls send once for each gang of recent, and for each archived gang that ended in an hour for which covers
+// returns true. It aborts the response if it cannot read the archive.
+func (s *Server) streamGangs(ctx context.Context, w http.ResponseWriter, r *http.Request,
+	recent []ganginfo.Status, covers func(hour time.Time) bool, send func(*ganginfo.Status) error,
+) {
+	sent := make(map[gang.ID]bool)
+	for i := range recent {
+		g := &recent[i]
+		if !sent[g.ID] && send(g) != nil {
+			return // the client has disconnected
 		}
 		sent[g.ID] = true
 	}
-	if err := s.archive.Scan(ctx, q.Covers, send); err != nil {
+	err := s.archive.Scan(ctx, covers, func(g ganginfo.Status) error {
+		if sent[g.ID] {
+			return nil
+		}
+		return send(&g)
+	})
+	if err != nil {
 		s.log.Warn("trace export failed", "id", r.Header.Get(requestIDHeader), "error", err)
 		panic(http.ErrAbortHandler) // after a clean end, the client would take the trace for complete
 	}
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout)) // the last write may have been long ago, so its deadline may have passed
-	return nil
 }
 
 // organizationFilter returns a function that reports whether a tenant has been charged as a part of the organization.
@@ -81,12 +105,20 @@ func (s *Server) organizationFilter(ctx context.Context, organization string) (f
 	return func(tenant string) bool { return tenants[tenant] }, err
 }
 
-func traceJob(g *ganginfo.Status, q *ganginfo.UsageQuery) (job client.TraceJob, selected bool) {
-	spec := cmp.Or(g.Spec, new(gang.Spec))
-	key := gang.UsageKey{Tenant: g.Tenant, Tier: g.Tier, Model: gang.ModelName(cmp.Or(spec.Model, g.Template))}
-	selected = g.RunMillis > 0 && !spec.Warmup && q.Matches(key) && q.Covers(time.UnixMilli(g.Times.Ended))
-	return client.TraceJob{
-		ID: string(g.ID), Accepted: g.Accepted, GPUs: g.Size(), RunMillis: g.RunMillis, EstimateMillis: spec.Estimate.Milliseconds(),
+func traceJob(converter *history.Converter, s *ganginfo.Status, q *ganginfo.UsageQuery) (job client.TraceJob, selected bool) {
+	g := converter.Gang(s)
+	key := gang.UsageKey{Tenant: s.Tenant, Tier: s.Tier, Model: g.Spec.Model}
+	isWarmup := s.Spec != nil && s.Spec.Warmup
+	selected = s.RunMillis > 0 && !isWarmup && q.Matches(key) && q.Covers(time.UnixMilli(s.Times.Ended))
+	job = client.TraceJob{
+		ID: string(s.ID), Accepted: s.Accepted, GPUs: cmp.Or(g.Spec.GPUs, s.Size()), RunMillis: cmp.Or(g.Work.Milliseconds(), s.RunMillis),
 		Tenant: key.Tenant, Tier: key.Tier, Model: key.Model,
-	}, selected
+	}
+	if !g.Spec.LearnedEstimate {
+		job.EstimateMillis = g.Spec.Estimate.Milliseconds()
+	}
+	if g.Load != nil {
+		job.LoadMillis = new(g.Load.Milliseconds())
+	}
+	return job, selected
 }

@@ -39,9 +39,11 @@ var layers = []layer{
 		"fleet/capacity", "fleet/weights/staging", "fleet/weights/tree",
 	}},
 	{name: "warm-ups", pure: true, uses: []string{"model", "scheduler"}, values: apiTypes, packages: []string{"coordinator/warmups"}},
-	{name: "coordinator", pure: true, uses: []string{"model", "queries", "scheduler", "warm-ups"}, values: apiTypesAndSpelling, libraries: []string{"github.com/tidwall/btree", "golang.org/x/time/rate"}, packages: []string{
+	{name: "timings", pure: true, uses: []string{"model"}, packages: []string{"coordinator/timings", "coordinator/writeset"}},
+	{name: "history", pure: true, uses: []string{"model", "queries", "scheduler"}, packages: []string{"history"}},
+	{name: "coordinator", pure: true, uses: []string{"model", "queries", "scheduler", "warm-ups", "timings", "history"}, values: apiTypesAndSpelling, libraries: []string{"github.com/tidwall/btree", "golang.org/x/time/rate"}, packages: []string{
 		"coordinator", "coordinator/failure", "coordinator/goodput", "coordinator/health", "coordinator/ledger", "coordinator/nodes", "coordinator/outcomes", "coordinator/pools",
-		"coordinator/rankhealth", "coordinator/telemetry", "coordinator/timings", "coordinator/tokenstore", "coordinator/userids", "coordinator/writeset",
+		"coordinator/rankhealth", "coordinator/telemetry", "coordinator/tokenstore", "coordinator/userids",
 		"coordinator/autoscale", "coordinator/blockedjobs", "coordinator/caches", "coordinator/checkpoints", "coordinator/checks", "coordinator/estimates", "coordinator/feed",
 		"coordinator/gangs", "coordinator/lanes", "coordinator/liveness", "coordinator/maintenance", "coordinator/msg", "coordinator/nodesets", "coordinator/recovery",
 		"coordinator/retention", "coordinator/stats", "coordinator/step", "coordinator/strays", "coordinator/templates", "coordinator/view",
@@ -76,10 +78,10 @@ var layers = []layer{
 		"store/archive", "store/blob", "store/checkpoint", "store/delivery", "store/lifetime", "store/pieces", "store/ranklog", "store/runfiles", "store/upload",
 		"fleet/weights/cache", "fleet/weights/transfer",
 	}},
-	{name: "api", uses: []string{"model", "queries", "video", "client", "base", "config"}, packages: []string{"api", "api/console", "api/rest", "api/videoapi", "ui"}},
+	{name: "api", uses: []string{"model", "queries", "history", "video", "client", "base", "config"}, packages: []string{"api", "api/console", "api/rest", "api/videoapi", "ui"}},
 
 	// I/O loops. The leader reaches the adapters through its own interfaces.
-	{name: "leader", uses: []string{"model", "queries", "client", "scheduler", "coordinator", "base"}, packages: []string{"coordinator/leader"}},
+	{name: "leader", uses: []string{"model", "queries", "client", "scheduler", "timings", "history", "coordinator", "base"}, packages: []string{"coordinator/leader"}},
 	{name: "registry", uses: []string{"model", "base", "blob"}, packages: []string{"fleet/image", "fleet/registry"}},
 	{name: "handle service", uses: []string{"text", "model", "client", "base"}, packages: []string{"handle/service"}},
 	{name: "validation", uses: []string{"model", "base", "blob"}, packages: []string{"video/media", "video/priority", "video/validation"}},
@@ -89,8 +91,8 @@ var layers = []layer{
 
 	// Programs.
 	{name: "dev cluster", uses: []string{"client", "base"}, packages: []string{"devcluster", "jobspecs", "terraform/dev"}},
-	{name: "simulator", uses: []string{"durations", "text", "model", "queries", "client", "scheduler", "warm-ups", "config"}, packages: []string{
-		"sim", "sim/armada", "sim/chart", "sim/cloud", "sim/fleets", "sim/network", "sim/report", "sim/trace",
+	{name: "simulator", uses: []string{"durations", "text", "model", "queries", "client", "scheduler", "warm-ups", "timings", "history", "config"}, packages: []string{
+		"sim", "sim/armada", "sim/chart", "sim/cloud", "sim/fleets", "sim/network", "sim/report", "sim/trace", "sim/whatif",
 	}},
 	{name: "agent", packages: []string{"agent", "agent/handover", "agent/linkadapter"}, uses: []string{
 		"model", "queries", "scheduler", "coordinator", "video", "client", "base", "config", "doctor", "replay",

@@ -17,7 +17,7 @@
 //	models          model and its subcommands
 //	moderate        moderate, fingerprint
 //	server          agent, dev, doctor
-//	simulation      sim, trace
+//	simulation      sim, trace, whatif
 //	version         version
 //
 // These packages never import each other, so a change to one command rebuilds only its own package and this one.

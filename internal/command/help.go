@@ -21,7 +21,7 @@ var commandGroups = []commandGroup{
 	{"Common commands", []string{"run", "submit", "video", "status", "logs", "cancel", "download"}},
 	{"Gang commands", []string{"exec", "forward", "wait", "cat", "rerun", "delete", "validate", "model", "webhooks"}},
 	{"Queue commands", []string{"explain", "plan", "update", "reorder", "hold", "pause", "release", "shares", "usage"}},
-	{"Cluster commands", []string{"dev", "agent", "nodes", "pools", "doctor", "check", "quarantine", "maintenance", "token"}},
+	{"Cluster commands", []string{"dev", "agent", "nodes", "pools", "whatif", "doctor", "check", "quarantine", "maintenance", "token"}},
 	{"Other commands", []string{"sim", "trace", "moderate", "fingerprint", "version"}},
 }
 

@@ -128,6 +128,7 @@ func allCommands() []cmdline.Command {
 
 		new(simulation.SimCommand),
 		new(simulation.TraceCommand),
+		cmdline.WithClient(new(simulation.WhatIfCommand)),
 		new(moderate.Command),
 		new(moderate.FingerprintCommand),
 		new(version.Command),

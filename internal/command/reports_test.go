@@ -15,6 +15,7 @@ import (
 	"github.com/gangd/gangd/internal/coordinator/writeset"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/gang/ganginfo"
+	"github.com/gangd/gangd/internal/history"
 )
 
 // formulaTenant is a valid name that a spreadsheet would evaluate.
@@ -50,6 +51,10 @@ func (testReports) Usage(_ context.Context, q ganginfo.UsageQuery) (ganginfo.Usa
 	running.GPUHourPrice = 0
 	return l.Snapshot(now, []ledger.Use{running}).Report(q)
 }
+
+func (testReports) Setup(context.Context) (history.Setup, error) { return history.Setup{}, nil }
+
+func (testReports) Unfinished(context.Context) ([]ganginfo.Status, error) { return nil, nil }
 
 func (testReports) Finished(context.Context) ([]ganginfo.Status, error) { return testGangs()[3:], nil }
 

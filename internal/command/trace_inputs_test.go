@@ -17,7 +17,7 @@ func traceInput(t *testing.T, file string) (report, notes string) {
 }
 
 func TestTrace_InputVariantsGiveTheSameReport(t *testing.T) {
-	want, _ := traceInput(t, "trace.csv")
+	want, wantNotes := traceInput(t, "trace.csv")
 	for file, note := range map[string]string{
 		"trace-capital-titles.csv": "", "trace-late-start.csv": "", "trace-cr.csv": "", "trace-dates.csv": "", "trace-unix-time.csv": "",
 		"trace-gpus-point.csv": "", "trace-empty-row.csv": "", "trace-semicolons.csv": "", "trace-tabs.tsv": "",
@@ -25,7 +25,7 @@ func TestTrace_InputVariantsGiveTheSameReport(t *testing.T) {
 		"trace-cpu-job.csv":       "Skipped 1 row: no GPUs (line 7).",
 		"trace-zero-duration.csv": "Skipped 1 row: no run time (line 7).",
 	} {
-		if got, notes := traceInput(t, file); got != want || !strings.Contains(notes, note) || note == "" && notes != "" {
+		if got, notes := traceInput(t, file); got != want || !strings.Contains(notes, note) || note == "" && notes != wantNotes {
 			t.Errorf("%s: got\n%s%swant\n%s\n%s", file, notes, got, note, want)
 		}
 	}
@@ -34,6 +34,7 @@ func TestTrace_InputVariantsGiveTheSameReport(t *testing.T) {
 func TestTrace_PrintsNotesAboutTheInput(t *testing.T) {
 	for file, want := range map[string]string{
 		"sacct.txt": "Read 2 jobs.", "jobs.swf": "Read 2 jobs.", "trace-model-case.csv": `separate models: "Wan" and "wan"`,
+		"trace.csv": "no known load time, so waits and GPU time are too low: hunyuan.",
 	} {
 		if _, notes := traceInput(t, file); !strings.Contains(notes, want) {
 			t.Errorf("%s: got %q, want %q", file, notes, want)

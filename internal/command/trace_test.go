@@ -86,14 +86,14 @@ func TestSimulation_WritesHTMLCharts(t *testing.T) {
 	}
 }
 
-// A trace is valid even if it has no jobs, or none that can run.
+// A trace is valid even if it has no jobs, or none that can run. Only the former gets a warning.
 func TestTrace_AcceptsNoRunnableJobs(t *testing.T) {
 	for _, jobs := range []string{"", "0,64,10,lab\n"} {
 		file := filepath.Join(t.TempDir(), "page.html")
 		code, out, errOut := runCLI(t.Context(), session{
 			args: []string{"trace", "-cluster", "testdata/trace-cluster.hcl", "-compare", "-estimates", "exact", "-html", file, "-"}, stdin: "submit_s,gpus,duration_s,tenant\n" + jobs,
 		})
-		if code != exit.OK || errOut != "" {
+		if warned := strings.HasPrefix(errOut, "Warning: the trace has no jobs"); code != exit.OK || warned != (jobs == "") || !warned && errOut != "" {
 			t.Errorf("%q: exit %d, %s%s", jobs, code, out, errOut)
 		}
 	}

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"maps"
 	"slices"
 	"strings"
 
@@ -11,10 +10,11 @@ import (
 )
 
 func (r *rulesReader) organization(b *hcl.Block) {
-	o := scheduler.Organization{Name: b.Labels[0], Weight: 1}
-	if !r.declareName("organization", o.Name, b.LabelRanges[0]) {
+	name := b.Labels[0]
+	if !r.declareName("organization", name, b.LabelRanges[0]) {
 		return
 	}
+	o := entryFor(&r.rules.Organizations, scheduler.Organization{Name: name, Weight: 1}, func(o scheduler.Organization) bool { return o.Name == name })
 	found := r.readRules(b, []attribute{
 		{name: "weight", set: factor(&o.Weight), def: "1",
 			doc: "The fair-share weight among organizations and the tenants that belong to none."},
@@ -25,9 +25,8 @@ func (r *rulesReader) organization(b *hcl.Block) {
 		{name: "max_gpus", set: intBetween(&o.MaxGPUs, 1, maxCount), def: "unlimited",
 			doc: "The quota of GPUs that all its tenants use at once. At the quota, a gang can preempt the organization's lower tiers."},
 	})
-	r.rules.Organizations = append(r.rules.Organizations, o)
 	if at, given := found.at["guaranteed"]; given {
-		r.deferred = append(r.deferred, func() { r.checkGuarantee(o, at) })
+		r.deferred = append(r.deferred, func() { r.checkGuarantee(*o, at) })
 	}
 }
 
@@ -51,14 +50,17 @@ func (r *rulesReader) checkGuarantee(o scheduler.Organization, at hcl.Range) {
 // checkOrganizationLater checks, once the whole file is read, that an organization is declared.
 func (r *rulesReader) checkOrganizationLater(name string, at hcl.Range) {
 	r.deferred = append(r.deferred, func() {
-		declared := r.declared["organization"]
-		if _, known := declared[name]; known {
+		var declared []string
+		for _, o := range r.rules.Organizations {
+			declared = append(declared, o.Name)
+		}
+		if slices.Contains(declared, name) {
 			return
 		}
 		if len(declared) == 0 {
 			r.errorf("organization", at, "Unknown organization %q; declare it with organization %q {}.", name, name)
 			return
 		}
-		r.errorf("organization", at, "Unknown organization %q; available: %s.", name, strings.Join(slices.Sorted(maps.Keys(declared)), ", "))
+		r.errorf("organization", at, "Unknown organization %q; available: %s.", name, strings.Join(slices.Sorted(slices.Values(declared)), ", "))
 	})
 }

@@ -141,10 +141,11 @@ func (r *rulesReader) tier(b *hcl.Block) {
 }
 
 func (r *rulesReader) tenant(b *hcl.Block) {
-	t := scheduler.Tenant{Name: b.Labels[0], Weight: 1}
-	if !r.declareName("tenant", t.Name, b.LabelRanges[0]) {
+	name := b.Labels[0]
+	if !r.declareName("tenant", name, b.LabelRanges[0]) {
 		return
 	}
+	t := entryFor(&r.rules.Tenants, scheduler.Tenant{Name: name, Weight: 1}, func(t scheduler.Tenant) bool { return t.Name == name })
 	found := r.readRules(b, []attribute{
 		{name: "organization", set: nonEmptyText(&t.Organization),
 			doc: "The name of an `organization` block. A tenant without one competes as an organization of its own."},
@@ -158,10 +159,20 @@ func (r *rulesReader) tenant(b *hcl.Block) {
 			doc: "The quota of GPUs that the tenant's gangs use at once. Further gangs wait with the code `quota`, unless they can " +
 				"preempt the tenant's own gangs of a lower tier."},
 	})
-	r.rules.Tenants = append(r.rules.Tenants, t)
-	if t.Organization != "" {
-		r.checkOrganizationLater(t.Organization, found.at["organization"])
+	if at, given := found.at["organization"]; given && t.Organization != "" {
+		r.checkOrganizationLater(t.Organization, at)
 	}
+}
+
+// entryFor returns the entry that a block configures. That is a new one with the defaults, unless the file amends rules
+// that already have a matching entry.
+func entryFor[T any](list *[]T, defaults T, matches func(T) bool) *T {
+	i := slices.IndexFunc(*list, matches)
+	if i < 0 {
+		i = len(*list)
+		*list = append(*list, defaults)
+	}
+	return &(*list)[i]
 }
 
 func (r *rulesReader) fairness(b *hcl.Block) {
@@ -192,10 +203,11 @@ func (r *rulesReader) fairness(b *hcl.Block) {
 }
 
 func (r *rulesReader) model(b *hcl.Block) {
-	m := scheduler.Model{Name: b.Labels[0], Speed: map[string]float64{}}
-	if !r.declareName("model", m.Name, b.LabelRanges[0]) {
+	name := b.Labels[0]
+	if !r.declareName("model", name, b.LabelRanges[0]) {
 		return
 	}
+	m := entryFor(&r.rules.Models, scheduler.Model{Name: name, Speed: map[string]float64{}}, func(m scheduler.Model) bool { return m.Name == name })
 	r.reader.read(b.Body, []attribute{
 		{name: "load", set: duration(&m.Load), def: "learned", doc: "The time to load the weights onto the GPUs."},
 		{name: "wake", set: duration(&m.Wake), def: "learned, and until then a tenth of `load`",
@@ -208,7 +220,6 @@ func (r *rulesReader) model(b *hcl.Block) {
 			doc: "The relative speed by GPU model, such as `{ \"A100-80GB\" = 0.4 }`. Keys match as a gang's " +
 				"[`gpu`](gang-file.md#gpu-models) does, but must include the memory size. The most specific key applies."},
 	})
-	r.rules.Models = append(r.rules.Models, m)
 }
 
 // errorf records an error about a field.

@@ -30,6 +30,8 @@ type Scenario struct {
 	Events []ScenarioEvent
 	// Windows are in file order.
 	Windows []ScenarioWindow
+	// Sets defines the node sets that gangs name in Within.
+	Sets []cluster.SubsetSpec
 	// Weights is nil if every node has every model on disk.
 	Weights *ScenarioWeights
 	// Capacity has no pools if the cluster is fixed.
@@ -73,6 +75,21 @@ type ScenarioGang struct {
 	// Exit is nil if no member fails.
 	Exit *Exit
 	Line int
+	Recorded
+}
+
+// Recorded holds what only the history of a real cluster says about a gang. It is zero for the gangs of a file.
+type Recorded struct {
+	// Within names the node sets to which the gang is restricted.
+	Within []string
+	// Done is the part of Duration that the gang has completed when it arrives.
+	Done time.Duration
+	// Running means that the gang needs no start-up if it starts as it arrives.
+	Running bool
+	// ColdOverhead is added to a start-up that opens a lane, and may be negative. WarmOverhead is added to any other.
+	ColdOverhead, WarmOverhead time.Duration
+	// ReportsSteps means that the scheduler learns the gang's true end from its progress.
+	ReportsSteps bool
 }
 
 // SetDeadline sets a deadline relative to At, and gives the gang its own Spec with that

@@ -11,6 +11,9 @@ import (
 // is validated and has no effect.
 func (r *scenarioReader) start(b *hcl.Block) {
 	start := defaultAgent().Start
+	if r.scenario.LaneIdle != nil {
+		start.LaneIdle = *r.scenario.LaneIdle
+	}
 	r.read(b.Body, []attribute{
 		{name: "ready_timeout", set: timeout(&start.ReadyTimeout), doc: "Has no effect, because simulated launches never time out."},
 		{name: "lane_idle", set: duration(&start.LaneIdle), def: `"5m"`,

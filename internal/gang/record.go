@@ -29,7 +29,7 @@ func (p Placement) GPUs() int {
 // Times holds the timestamps of the current attempt, in Unix milliseconds. A phase that the attempt has not reached
 // is 0. `gangd status -verbose ID` shows them as the phases of the start.
 type Times struct {
-	// Queued is when the gang was requeued, or when its backoff after a failure ends. It is 0 in a first attempt that
+	// Queued is when the gang was requeued or released, or when its backoff after a failure ends. It is 0 in a first attempt that
 	// has waited since the gang was accepted.
 	Queued     int64 `json:"queued,omitempty"`
 	Decided    int64 `json:"decided,omitempty"`

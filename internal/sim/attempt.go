@@ -47,11 +47,14 @@ func (w *world) start(j *job, d scheduler.Start) {
 	if d.Attempt == 1 {
 		j.began = w.now
 	}
-	setup, woken := w.lanes.setupTime(w, j.Spec, d)
+	setup, woken := w.lanes.setupTime(w, j, d)
 	download := j.downloadTime(d.Placement)
 	a := &attempt{
 		job: j, number: d.Attempt, members: d.Placement, gpus: d.GPUs, startedAt: w.now,
 		progressAt: w.now + j.preparationTime(setup, download), progress: j.progress, savedProgress: j.progress,
+	}
+	if j.Running && w.now == j.At {
+		a.progressAt = w.now
 	}
 	j.attempt = a
 	a.readyAt = a.progressAt
@@ -69,6 +72,7 @@ func (w *world) start(j *job, d scheduler.Start) {
 	w.emit(j.ID, Started{d.Attempt, d.GPUs, Members(d.Placement), d.Warm, Seconds(j.progress), woken, Seconds(download)})
 	a.rate = w.rate(a)
 	w.scheduleNext(a)
+	w.scheduleReports(a)
 }
 
 // preparationTime returns the time until the first step. Members load their weights and restore the checkpoint in parallel.

@@ -85,11 +85,7 @@ func (w *world) setStage(j *job, to stage) {
 
 // arrive submits a gang for the first time.
 func (w *world) arrive(j *job) {
-	if e := w.options.Estimator; e != nil {
-		spec := *j.Spec // copied, because other gangs may share the spec
-		spec.Estimate, spec.LearnedEstimate = e.Estimate(&j.ScenarioGang)
-		j.Spec = &spec
-	}
+	w.estimate(j)
 	w.emit(j.ID, Submitted{j.Spec.Tenant, j.Spec.Tier, j.Spec.GPUs})
 	w.account.arrivals++
 	j.seq = w.account.arrivals
@@ -106,7 +102,7 @@ func (w *world) submit(j *job, notBefore time.Time) {
 	w.setStage(j, waiting)
 	w.queueEvents(scheduler.Submit{Gang: scheduler.Gang{
 		ID: j.ID, Seq: j.seq, Attempt: j.attempts + 1, Spec: j.Spec, Done: j.progress,
-		NotBefore: notBefore, Accepted: j.attempts > 0 || w.fleet != nil || j.Spec.Warmup, Disfavor: j.avoidNodes, Within: w.downloads.track(j),
+		NotBefore: notBefore, Accepted: j.attempts > 0 || w.fleet != nil || j.Spec.Warmup, Disfavor: j.avoidNodes, Within: slices.Concat(j.Within, w.downloads.track(j)),
 		Home: j.checkpoint.home, Upload: j.uploadState(), UploadTime: j.Upload,
 	}})
 }
@@ -127,6 +123,7 @@ func (w *world) finish(j *job, outcome Outcome) {
 	j.outcome = outcome
 	if e := w.options.Estimator; e != nil && outcome == Succeeded && !j.Spec.Warmup {
 		e.Finished(&j.ScenarioGang)
+		w.reviseEstimates()
 	}
 	w.emit(j.ID, Finished{outcome})
 }

@@ -45,7 +45,8 @@ func (ls *laneSet) switchTime(l *lane, key string) time.Duration {
 
 // setupTime returns the time until all members of a start have their model on the GPUs, and how many of them wake a
 // parked model.
-func (ls *laneSet) setupTime(w *world, spec *gang.Spec, d scheduler.Start) (longest time.Duration, woken int) {
+func (ls *laneSet) setupTime(w *world, j *job, d scheduler.Start) (longest time.Duration, woken int) {
+	spec := j.Spec
 	cold := len(d.Placement) - d.Warm
 	for i := 0; ls.parkingEnabled() && i < len(d.Placement); i++ {
 		m := d.Placement[i]
@@ -59,9 +60,9 @@ func (ls *laneSet) setupTime(w *world, spec *gang.Spec, d scheduler.Start) (long
 		}
 	}
 	if cold > 0 {
-		longest = w.coldStart(spec.Model)
+		return max(0, w.coldStart(spec.Model)+j.ColdOverhead), woken
 	}
-	return longest, woken
+	return longest + j.WarmOverhead, woken
 }
 
 // switchTo parks a lane's model and activates another. Like a keeper, it first evicts the models that the ranking

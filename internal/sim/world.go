@@ -70,9 +70,12 @@ func newWorld(s *config.Scenario, e Engine, o Options, emit func(Record) error) 
 		w.nodeChanged(n)
 		w.lanes.preload(n)
 	}
+	for _, set := range s.Sets {
+		w.queueEvents(scheduler.DefineSet(set))
+	}
 	w.fleet = newFleet(w)
 	for i := range s.Gangs {
-		j := &job{ScenarioGang: s.Gangs[i]}
+		j := &job{ScenarioGang: s.Gangs[i], progress: s.Gangs[i].Done}
 		w.jobs[j.ID] = j
 		w.jobList = append(w.jobList, j)
 		w.timers.schedule(j.At, j.Line, func() { w.arrive(j) })

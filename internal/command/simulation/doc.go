@@ -1,2 +1,2 @@
-// Package simulation implements the commands that run the scheduler without a cluster: sim and trace.
+// Package simulation implements the commands that run the scheduler in simulated time: sim, trace and whatif.
 package simulation

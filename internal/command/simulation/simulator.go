@@ -78,6 +78,16 @@ func (s *simulator) writeCharts(charts *chart.Recorder, reports []report.Report)
 
 // runPolicy simulates one policy. Unless charts is nil, it collects the data for the HTML report.
 func (s *simulator) runPolicy(ctx context.Context, policy report.Policy, charts *chart.Recorder) (report.Report, error) {
+	start := s.now()
+	lives, summary, err := s.simulate(ctx, policy, "Policy "+policy.Name, charts)
+	if err != nil {
+		return report.Report{}, err
+	}
+	return report.New(policy.Name, s.scenario, lives, summary, s.now().Sub(start)), nil
+}
+
+// simulate runs the scenario once. label begins each progress line.
+func (s *simulator) simulate(ctx context.Context, policy report.Policy, label string, charts *chart.Recorder) ([]sim.Life, *sim.Summary, error) {
 	rules := s.scenario.EngineRulesUnder(policy.Rules)
 	var observers []func(sim.Record) error
 	if s.check {
@@ -87,7 +97,7 @@ func (s *simulator) runPolicy(ctx context.Context, policy report.Policy, charts 
 		observers = append(observers, s.observer)
 	}
 	if s.progress != nil {
-		observers = append(observers, traceProgress(s.progress, s.now, policy.Name, len(s.scenario.Gangs)))
+		observers = append(observers, traceProgress(s.progress, s.now, label, len(s.scenario.Gangs)))
 	}
 	o := sim.Options{Until: s.until, Estimator: s.newEstimator(), Brief: !s.withReasons, Fleet: sim.FleetOptions{Seed: s.failures.Seed}}
 	if charts != nil {
@@ -97,10 +107,9 @@ func (s *simulator) runPolicy(ctx context.Context, policy report.Policy, charts 
 	var summary *sim.Summary
 	engine, closeRecording, err := s.newEngine(rules)
 	if err != nil {
-		return report.Report{}, err
+		return nil, nil, err
 	}
-	start := s.now()
-	histories, err := sim.Run(s.scenario, engine, o,
+	lives, err := sim.Run(s.scenario, engine, o,
 		func(r sim.Record) error {
 			if final, isSummary := r.Fact.(*sim.Summary); isSummary {
 				summary = final
@@ -115,10 +124,7 @@ func (s *simulator) runPolicy(ctx context.Context, policy report.Policy, charts 
 	if writeErr := closeRecording(); err == nil {
 		err = writeErr
 	}
-	if err != nil {
-		return report.Report{}, err
-	}
-	return report.New(policy.Name, s.scenario, histories, summary, s.now().Sub(start)), nil
+	return lives, summary, err
 }
 
 // newEngine returns a scheduler, which records if -record is set, and a function that finishes the recording.

@@ -11,7 +11,7 @@ import (
 const traceProgressInterval = 5 * time.Second
 
 // traceProgress returns an observer of one simulation that prints a line at intervals.
-func traceProgress(w io.Writer, now func() time.Time, policy string, jobs int) func(sim.Record) error {
+func traceProgress(w io.Writer, now func() time.Time, label string, jobs int) func(sim.Record) error {
 	last := now()
 	ended := 0
 	return func(r sim.Record) error {
@@ -23,7 +23,7 @@ func traceProgress(w io.Writer, now func() time.Time, policy string, jobs int) f
 		}
 		if t := now(); t.Sub(last) >= traceProgressInterval {
 			last = t
-			fmt.Fprintf(w, "Policy %s: %d of %d jobs ended, %s simulated.\n", policy, ended, jobs, r.At.Round(time.Second))
+			fmt.Fprintf(w, "%s: %d of %d jobs ended, %s simulated.\n", label, ended, jobs, r.At.Round(time.Second))
 		}
 		return nil
 	}

@@ -11,7 +11,7 @@ import (
 func TestTraceProgress(t *testing.T) {
 	var out strings.Builder
 	var now time.Time
-	observe := traceProgress(&out, func() time.Time { return now }, "easy", 9)
+	observe := traceProgress(&out, func() time.Time { return now }, "Policy easy", 9)
 	for range 3 {
 		now = now.Add(traceProgressInterval / 2)
 		_ = observe(sim.Record{At: time.Hour, Fact: sim.Finished{}})

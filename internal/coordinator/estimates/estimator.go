@@ -43,6 +43,22 @@ func (e *Estimator) ReportLoads() {
 	}
 }
 
+// LearnedTimes returns the learned load and wake times, keyed by gang.LoadKey.
+func (e *Estimator) LearnedTimes() (loads, wakes map[string]time.Duration) {
+	loads = make(map[string]time.Duration)
+	wakes = make(map[string]time.Duration)
+	for _, class := range e.history.LoadClasses() {
+		key := gang.LoadKey(class.Model, class.Template)
+		if load := e.history.Load(class); load > 0 {
+			loads[key] = load
+		}
+		if wake := e.history.WakeTime(class); wake > 0 {
+			wakes[key] = wake
+		}
+	}
+	return loads, wakes
+}
+
 // Expire deletes the history that is older than before.
 func (e *Estimator) Expire(before time.Time) { e.history.Expire(before) }
 

@@ -39,6 +39,9 @@ func (q *Queue) SetHeld(g *Gang, held bool, by gang.Actor) {
 		return
 	}
 	r := q.gangs.edit(g)
+	if r.Held && !held && r.State == gang.Queued { // a hold is not a wait for GPUs
+		r.Times.Queued = max(r.Times.Queued, gang.Millis(q.step.Now()))
+	}
 	r.Held = held
 	r.OperatorHold = operator
 	q.gangs.pipelines.revisit(g)

@@ -13,6 +13,7 @@ import (
 	"github.com/gangd/gangd/internal/fleet/weights"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/gang/ganginfo"
+	"github.com/gangd/gangd/internal/history"
 	"github.com/gangd/gangd/internal/retry"
 )
 
@@ -167,6 +168,16 @@ func (l *Loop) Usage(ctx context.Context, q ganginfo.UsageQuery) (ganginfo.Usage
 // Finished returns the finished gangs that are still in Consul.
 func (l *Loop) Finished(ctx context.Context) ([]ganginfo.Status, error) {
 	return readCore(ctx, l, coordinator.View.Finished)
+}
+
+// Unfinished returns the gangs that have not ended.
+func (l *Loop) Unfinished(ctx context.Context) ([]ganginfo.Status, error) {
+	return readCore(ctx, l, coordinator.View.Unfinished)
+}
+
+// Setup returns the nodes, the policy and the learned times.
+func (l *Loop) Setup(ctx context.Context) (history.Setup, error) {
+	return readCore(ctx, l, coordinator.View.Setup)
 }
 
 // WeightsStatus returns the nodes that hold a version, and what uses it.

@@ -46,6 +46,15 @@ func NewConstrained(engine *feed.Engine) *Constrained {
 // Templates returns the sorted names of the templates whose placement is known.
 func (c *Constrained) Templates() []string { return slices.Sorted(maps.Keys(c.placements)) }
 
+// TemplateRequirements returns what each of those templates requires of a node.
+func (c *Constrained) TemplateRequirements() map[string]feasibility.Requirements {
+	out := make(map[string]feasibility.Requirements, len(c.placements))
+	for name, p := range c.placements {
+		out[name] = p.Requirements
+	}
+	return out
+}
+
 func templateSetName(template string) string { return "template/" + template }
 
 func (c *Constrained) ofTemplate(name string) Restriction {

@@ -103,6 +103,17 @@ func (v *Reader) Finished() []ganginfo.Status {
 	return out
 }
 
+// Unfinished returns the records and specifications of the gangs that have not ended.
+func (v *Reader) Unfinished() []ganginfo.Status {
+	out := make([]ganginfo.Status, 0, v.src.Gangs.LiveTotal())
+	for _, g := range v.src.Gangs.All() {
+		if !g.State().Terminal() {
+			out = append(out, ganginfo.Status{Record: g.Record(), Spec: g.Spec().WithoutSecrets()})
+		}
+	}
+	return out
+}
+
 // Records yields each gang's record, as it is in memory, and its specification, which is nil if it was lost.
 func (v *Reader) Records(yield func(gang.Record, *gang.Spec) bool) {
 	for _, g := range v.src.Gangs.All() {

@@ -228,10 +228,10 @@ func rowOf(class string, results []gangResult) Row {
 			r.DeadlinesMissed++
 		}
 	}
-	r.Delay = spreadOf(delays)
-	r.Wait = spreadOf(waits)
-	r.Slowdown = spreadOf(slowdowns)
-	r.FirstStep = spreadOf(firstSteps)
+	r.Delay = SpreadOf(delays)
+	r.Wait = SpreadOf(waits)
+	r.Slowdown = SpreadOf(slowdowns)
+	r.FirstStep = SpreadOf(firstSteps)
 	r.WarmShare = float64(r.WarmStarts) / float64(max(r.Starts, 1))
 	return r
 }
@@ -245,7 +245,8 @@ func waitBucket(waited time.Duration) int {
 	return i
 }
 
-func spreadOf(values []float64) Spread {
+// SpreadOf summarizes values, and sorts them.
+func SpreadOf(values []float64) Spread {
 	if len(values) == 0 {
 		return Spread{}
 	}

@@ -19,6 +19,7 @@ const (
 	ColumnElastic  = "elastic"
 	ColumnEstimate = "estimate"
 	ColumnDeadline = "deadline"
+	ColumnLoad     = "load_s"
 	ColumnStart    = "start"
 	ColumnEnd      = "end"
 	ColumnWorkers  = "workers" // If this column is present, ColumnGPUs counts GPUs per worker.
@@ -34,7 +35,7 @@ const (
 
 var (
 	requiredColumns = []string{ColumnSubmit, ColumnGPUs, ColumnDuration}
-	optionalColumns = []string{ColumnTenant, ColumnTier, ColumnModel, ColumnTemplate, ColumnElastic, ColumnEstimate, ColumnDeadline}
+	optionalColumns = []string{ColumnTenant, ColumnTier, ColumnModel, ColumnTemplate, ColumnElastic, ColumnEstimate, ColumnDeadline, ColumnLoad}
 	// auxiliaryColumns lists the columns from which the required ones can be computed.
 	auxiliaryColumns = []string{ColumnStart, ColumnEnd, ColumnWorkers}
 )

@@ -24,7 +24,7 @@ func NewEstimator(name string) (sim.Estimator, error) {
 	case name == "exact":
 		return scaledEstimator(1), nil
 	case name == "class-median":
-		return newClassMedian(), nil
+		return NewClassMedian(), nil
 	case byFactor:
 		f, err := strconv.ParseFloat(factor, 64)
 		if err != nil || !(f >= 0.01 && f <= 1000) {
@@ -69,7 +69,8 @@ const (
 	maxSamples = 101
 )
 
-func newClassMedian() *classMedian { return &classMedian{make(map[class]*history)} }
+// NewClassMedian returns the estimator "class-median".
+func NewClassMedian() sim.Estimator { return &classMedian{make(map[class]*history)} }
 
 func classesOf(g *config.ScenarioGang) [4]class {
 	s := g.Spec

@@ -19,7 +19,7 @@ func gangOfClass(tenant, tier string, gpus int, minutes float64) *config.Scenari
 }
 
 func TestClassMedian_UsesTheNarrowestClassWithEnoughSamples(t *testing.T) {
-	c := newClassMedian()
+	c := NewClassMedian()
 	expect := func(what string, g *config.ScenarioGang, minutes float64) {
 		t.Helper()
 		if got, _ := c.Estimate(g); got != time.Duration(minutes*float64(time.Minute)) {

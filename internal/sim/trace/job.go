@@ -59,6 +59,10 @@ func (r *reader) readJob() (j Job, err error) {
 	if err != nil {
 		return j, err
 	}
+	j.Load, err = r.load()
+	if err != nil {
+		return j, err
+	}
 	j.GPUs = int(math.Ceil(gpus))
 	if float64(j.GPUs) != gpus {
 		r.adjusted.add("fraction of a GPU rounded up", r.line)

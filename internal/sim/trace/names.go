@@ -37,8 +37,12 @@ func toLabel(text string) string {
 	return strings.TrimPrefix(fmt.Sprintf("%.*s-%x", gang.MaxLabelLen-9, stem, sum[:4]), "-")
 }
 
-// Warnings reports tenants and models whose names differ only in case, within the trace or from the configuration.
+// Warnings reports an empty trace, models without a load time, and tenants and models whose names differ only in case,
+// within the trace or from the configuration.
 func (t *Trace) Warnings(rules *scheduler.Config) []string {
+	if len(t.Jobs) == 0 {
+		return []string{"Warning: the trace has no jobs, so there is nothing to simulate. Check the dates and filters of its export."}
+	}
 	var tenants, models []string
 	for _, tenant := range rules.Tenants {
 		tenants = append(tenants, tenant.Name)
@@ -50,7 +54,7 @@ func (t *Trace) Warnings(rules *scheduler.Config) []string {
 		tenants = append(tenants, t.Jobs[i].Tenant)
 		models = append(models, t.Jobs[i].Model)
 	}
-	return append(caseConflicts("tenants", tenants), caseConflicts("models", models)...)
+	return slices.Concat(caseConflicts("tenants", tenants), caseConflicts("models", models), LoadTimeWarning(t.modelsWithoutLoadTime(rules), "the cluster file"))
 }
 
 func caseConflicts(kind string, names []string) []string {

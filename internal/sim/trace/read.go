@@ -37,6 +37,8 @@ type Job struct {
 	Estimate time.Duration
 	// Deadline is the time after submission by which the job should have finished.
 	Deadline time.Duration
+	// Load is the time to load the job's model.
+	Load *time.Duration
 }
 
 // Options control Read. The zero value detects the format and reads every job.

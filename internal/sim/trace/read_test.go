@@ -41,7 +41,7 @@ func TestRead_Errors(t *testing.T) {
 		{"empty file", "", "t.csv:1: the trace is empty: it needs a header with at least the columns submit_s, gpus, duration_s", nil},
 		{"no header row", "1,2,3\n", `t.csv:1: no column "submit_s" among ["1" "2" "3"]: map it with -column submit_s=TITLE, or add a header row`, nil},
 		{"mapped title is absent", "submit_s,gpus,duration_s\n", `t.csv:1: no column "vc" among ["submit_s" "gpus" "duration_s"]: map it with -column tenant=TITLE, or add a header row`, map[string]string{"tenant": "vc"}},
-		{"mapped column is unknown", "submit_s,gpus,duration_s\n", `cannot map unknown column "vc"; valid columns: submit_s, gpus, duration_s, tenant, tier, model, template, elastic, estimate, deadline, start, end, workers`, map[string]string{"vc": "tenant"}},
+		{"mapped column is unknown", "submit_s,gpus,duration_s\n", `cannot map unknown column "vc"; valid columns: submit_s, gpus, duration_s, tenant, tier, model, template, elastic, estimate, deadline, load_s, start, end, workers`, map[string]string{"vc": "tenant"}},
 		{"extra field", head + "1,2,3,,,,,,x\n", "t.csv:2: 9 fields, but the header has 8", nil},
 		{"all rows skipped", head + "1,1,0,,,,,\n", "t.csv:2: no usable jobs. Skipped 1 row: no run time (line 2).", nil},
 		{"mixed time formats", head + "1,1,1\n2017-10-03,1,1\n", `t.csv:3:1: submit_s = "2017-10-03": is a date without a time zone, but the first time is a number`, nil},

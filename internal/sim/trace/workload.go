@@ -33,6 +33,7 @@ func (w *Workload) Scenario(base *config.Scenario) (s *config.Scenario, widened 
 	s = new(*base)
 	s.Gangs = make([]config.ScenarioGang, 0, len(w.Jobs))
 	s.UseAgentDefaults()
+	s.Rules.Models = withLoadTimes(base.Rules.Models, w.Jobs)
 	s.Events = slices.DeleteFunc(slices.Clone(base.Events), func(e config.ScenarioEvent) bool { return e.Kind == config.Cancel })
 	maxNodeGPUs := 0
 	for _, n := range s.Nodes {
