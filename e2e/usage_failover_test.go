@@ -2,10 +2,7 @@ package e2e
 
 import (
 	"encoding/json"
-	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -21,9 +18,9 @@ func testUsageAcrossFailover(t *testing.T, c *testCluster) {
 	for _, n := range c.nodes() {
 		gpus += len(n.GPUs)
 	}
-	file := filepath.Join(c.dir, "accounted.hcl")
-	must(t, os.WriteFile(file, []byte(accountedGang), 0o644))
-	id := gang.ID(strings.TrimSpace(c.run("gangd", "submit", "-detach", "-var", "tenant=spender", file)))
+	// Spot nodes require a checkpoint block, but the gang is not meant to save.
+	attributes := shape(8, 8, `tenant = "spender"`, `checkpoint { every = "1h" }`)
+	id := c.submit(gangFile("spender", attributes, "steps = 1000\nstep_ms = 500\nframes = 8\nwidth = 64\nheight = 64"))
 	first := c.awaitProgress(id)
 	start, running := c.usageOfWeek("spender")
 	if running.GPUMillis == 0 || running.UnchargedGPUMillis != running.GPUMillis || running.Split.UsefulMillis == 0 || running.User == "" {
