@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -21,29 +22,36 @@ func BenchmarkUsage(b *testing.B) {
 	c := startCluster(b, clusterOptions{basePort: 5600, clients: 1})
 	c.storeUsageHistory()
 	c.restartAgentWith("")
+	agent := c.agentPID("gangd-0")
+	// This process's CPU time includes that of the commands that it has run.
+	cpuMillis := func() float64 { return 1000 * (cpuSeconds(nil, agent) + cpuSeconds(nil, os.Getpid())) }
+	measure := func(name string, request func(*testing.B)) {
+		b.Run(name, func(b *testing.B) {
+			before := cpuMillis()
+			for b.Loop() {
+				request(b)
+			}
+			b.ReportMetric((cpuMillis()-before)/float64(b.N), "cpu-ms/op")
+		})
+	}
 	for _, report := range []struct{ name, query, options string }{
 		{"tenant", "period=all&by=tenant", "-since 400d"},
 		{"month", "", ""},
 		{"submitter", "by=tenant,submitter", "-since 400d -period month -by tenant,submitter"},
 		{"day", "period=day&by=tenant", "-since 400d -period day"},
 	} {
-		b.Run(report.name+"/API", func(b *testing.B) {
-			for b.Loop() {
-				resp, err := c.client.Get(c.gangdURL + "/v1/usage/gpu?" + report.query)
-				must(b, err)
-				_, err = io.Copy(io.Discard, resp.Body)
-				must(b, err)
-				must(b, resp.Body.Close())
-				if resp.StatusCode != http.StatusOK {
-					b.Fatal(resp.Status)
-				}
+		measure(report.name+"/API", func(b *testing.B) {
+			resp, err := c.client.Get(c.gangdURL + "/v1/usage/gpu?" + report.query)
+			must(b, err)
+			defer resp.Body.Close()
+			_, err = io.Copy(io.Discard, resp.Body)
+			if err != nil || resp.StatusCode != http.StatusOK {
+				b.Fatal(resp.Status, err)
 			}
 		})
-		b.Run(report.name+"/CLI", func(b *testing.B) {
-			for b.Loop() {
-				if out := c.run("gangd", strings.Fields("usage "+report.options)...); !strings.Contains(out, "tenant-199") {
-					b.Fatalf("the report lacks a tenant: %.1000s", out)
-				}
+		measure(report.name+"/CLI", func(b *testing.B) {
+			if out := c.run("gangd", strings.Fields("usage "+report.options)...); !strings.Contains(out, "tenant-199") {
+				b.Fatalf("the report lacks a tenant: %.1000s", out)
 			}
 		})
 	}

@@ -19,8 +19,8 @@ func testUsageAcrossFailover(t *testing.T, c *testCluster) {
 		gpus += len(n.GPUs)
 	}
 	// Spot nodes require a checkpoint block, but the gang is not meant to save.
-	attributes := shape(8, 8, `tenant = "spender"`, `checkpoint { every = "1h" }`)
-	id := c.submit(gangFile("spender", attributes, "steps = 1000\nstep_ms = 500\nframes = 8\nwidth = 64\nheight = 64"))
+	attributes := shape(16, 8, `tenant = "spender"`, `checkpoint { every = "1h" }`)
+	id := c.submit(gangFile("spender", attributes, "steps = 1000\nstep_ms = 500\nframes = 16\nwidth = 64\nheight = 64"))
 	first := c.awaitProgress(id)
 	start, running := c.usageOfWeek("spender")
 	if running.GPUMillis == 0 || running.UnchargedGPUMillis != running.GPUMillis || running.Split.UsefulMillis == 0 || running.User == "" {
@@ -40,7 +40,7 @@ func testUsageAcrossFailover(t *testing.T, c *testCluster) {
 
 	ended := c.status(id)
 	last := ended.Attempts[len(ended.Attempts)-1]
-	want := client.GPUTimeSplit{UsefulMillis: 8 * (last.Ended - last.Started), LostMillis: 8 * (failed.Ended - failed.Started)}
+	want := client.GPUTimeSplit{UsefulMillis: 16 * (last.Ended - last.Started), LostMillis: 16 * (failed.Ended - failed.Started)}
 	want.LoadingMillis = ended.GPUMillis - want.UsefulMillis - want.LostMillis
 	end, row := c.usageOfWeek("spender")
 	if *row.Split != want {

@@ -22,7 +22,12 @@ var colorSequences = regexp.MustCompile(`\x1b\[[0-9;]*[A-Za-z]`)
 func StripColors(s string) string { return colorSequences.ReplaceAllString(s, "") }
 
 // Clean turns untrusted text into a single line, so that it cannot be mistaken for another row or message.
-func Clean(s string) string { return safetext.Line(CleanLines(s)) }
+func Clean(s string) string {
+	if !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r > '~' }) { // a table can have a million cells
+		return s
+	}
+	return safetext.Line(CleanLines(s))
+}
 
 // CleanLines removes colors and carriage returns, and escapes other control characters except newlines.
 func CleanLines(s string) string {
