@@ -18,10 +18,10 @@ func testUsageAcrossFailover(t *testing.T, c *testCluster) {
 	for _, n := range c.nodes() {
 		gpus += len(n.GPUs)
 	}
-	// Spot nodes require a checkpoint block, but the gang is not meant to save.
+	// The gang saves once, soon after its start.
 	attributes := shape(16, 8, `tenant = "spender"`, `checkpoint { every = "1h" }`)
 	id := c.submit(gangFile("spender", attributes, "steps = 1000\nstep_ms = 500\nframes = 16\nwidth = 64\nheight = 64"))
-	first := c.awaitProgress(id)
+	first := c.awaitFirstCheckpoint(id)
 	start, running := c.usageOfWeek("spender")
 	if running.GPUMillis == 0 || running.UnchargedGPUMillis != running.GPUMillis || running.Split.UsefulMillis == 0 || running.User == "" {
 		t.Fatalf("the running gang has the row %+v", running)
@@ -40,11 +40,15 @@ func testUsageAcrossFailover(t *testing.T, c *testCluster) {
 
 	ended := c.status(id)
 	last := ended.Attempts[len(ended.Attempts)-1]
-	want := client.GPUTimeSplit{UsefulMillis: 16 * (last.Ended - last.Started), LostMillis: 16 * (failed.Ended - failed.Started)}
-	want.LoadingMillis = ended.GPUMillis - want.UsefulMillis - want.LostMillis
 	end, row := c.usageOfWeek("spender")
-	if *row.Split != want {
-		t.Errorf("the split is %+v, want %+v from the attempts %+v", *row.Split, want, ended.Attempts)
+	split := *row.Split
+	saved := 16*(failed.Ended-failed.Started) - failed.LostGPUMillis
+	resumed := 16 * (last.Ended - last.Started) // a part of this went to restoring
+	if split.LostMillis != failed.LostGPUMillis || split.UsefulMillis < saved || split.UsefulMillis >= saved+resumed {
+		t.Errorf("the split is %+v, which contradicts the attempts %+v", split, ended.Attempts)
+	}
+	if sum := split.UsefulMillis + split.LoadingMillis + split.LostMillis; sum != ended.GPUMillis {
+		t.Errorf("the split %+v adds up to %d, but the gang was charged %d", split, sum, ended.GPUMillis)
 	}
 	if added, want := end.Capacity.GPUMillis-start.Capacity.GPUMillis, int64(gpus)*(end.Until-start.Until); added != want {
 		t.Errorf("the parts grew by %d GPU-milliseconds, want %d for %d GPUs", added, want, gpus)
