@@ -197,7 +197,7 @@ func cheapestOption(c *place.Chooser) *place.Option {
 	if c.Front {
 		pending.PricedAt = e.Now
 	}
-	closed := e.Calendar.Renew(c.Access, pending.Reservation, c.Sizes)
+	closed := e.Calendar.Renew(c.Access, c.Timing, pending.Reservation, c.Sizes)
 	if closed != nil && warm && closed.Start <= e.Now.UnixNano() {
 		closed = nil // The reserved GPUs are free, so there is nothing to wait for.
 	}

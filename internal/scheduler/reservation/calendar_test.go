@@ -1,6 +1,7 @@
 package reservation
 
 import (
+	"math"
 	"slices"
 	"testing"
 	"time"
@@ -60,5 +61,20 @@ func TestSlots_FindsGapsBetweenReservations(t *testing.T) {
 	}
 	if got := node.lastFreed(2, 8, stay{duration: 10}).Indexes(); !slices.Equal(got, []int{6, 7}) {
 		t.Errorf("chose GPUs %v, want those that become free last", got)
+	}
+}
+
+func TestRenew_SkipsAGapThatFitsOnlyAGuess(t *testing.T) {
+	for assumed, want := range map[time.Duration]int64{0: 0, 30: 0, 50: 60} {
+		c := clustertest.New(t, "a")
+		cal := calendarOf(c)
+		holds := []Hold{{cal.Timeline(c.Node("n0")), clustertest.Whole}}
+		cal.Add(&Reservation{From: 40, Start: 40, Until: 60, Holds: holds})
+		closed := &Reservation{From: math.MinInt64, Until: 10, Holds: holds}
+		sizes := []placement.Size{{Request: placement.Request{Members: 1, PerNode: 8, Require: -1}, Slower: 1}}
+		timing := placement.Timing{Now: time.Unix(0, 0), Work: 10, Assumed: assumed}
+		if r := cal.Renew(Access{}, timing, closed, sizes); r == nil || r.Start != want {
+			t.Errorf("assuming a run of %d: got %+v, want a start at %d", assumed, r, want)
+		}
 	}
 }

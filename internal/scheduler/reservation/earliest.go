@@ -28,7 +28,7 @@ type slot struct {
 
 // Renew recomputes the start of a gang's closed reservation from the last decision, on the same GPUs. It returns nil
 // if the reservation is nil or not closed, or if the gang must choose its GPUs again.
-func (cal *Calendar) Renew(a Access, r *Reservation, sizes []placement.Size) *Reservation {
+func (cal *Calendar) Renew(a Access, t placement.Timing, r *Reservation, sizes []placement.Size) *Reservation {
 	if r == nil || r.From != math.MinInt64 || r.FreeGPUs() < r.Idle {
 		return nil
 	}
@@ -45,7 +45,7 @@ func (cal *Calendar) Renew(a Access, r *Reservation, sizes []placement.Size) *Re
 		}
 		at = max(at, cal.resourcesAt(h.Timeline, r.Need))
 	}
-	member := stay{a.Settled(), time.Duration(r.Until - r.Start)}
+	member := stayOf(a, t, time.Duration(r.Until-r.Start))
 	for before := int64(0); before < at; { // Repeat until the GPUs are free on all nodes at the same time.
 		before = at
 		for _, h := range r.Holds {
@@ -63,12 +63,12 @@ func (cal *Calendar) Renew(a Access, r *Reservation, sizes []placement.Size) *Re
 }
 
 // Keep returns a copy of an earlier reservation if it is still feasible and lies in the future. Otherwise it returns nil.
-func (cal *Calendar) Keep(a Access, r *Reservation, sizes []placement.Size) *Reservation {
+func (cal *Calendar) Keep(a Access, t placement.Timing, r *Reservation, sizes []placement.Size) *Reservation {
 	at := slices.IndexFunc(sizes, func(size placement.Size) bool { return size.Footprint() == r.gpus() })
 	if at < 0 || r.From <= cal.now.UnixNano() {
 		return nil
 	}
-	member := stay{a.Settled(), time.Duration(r.Until - r.Start)}
+	member := stayOf(a, t, time.Duration(r.Until-r.Start))
 	same := slot{option: option{cal.placer.RelaxAvoid(sizes[at].Request), r.Holds[0].Timeline.Node.Model, member}, from: r.Start}
 	if cal.reuseHolds(r, &same) == nil {
 		return nil
@@ -91,9 +91,7 @@ func (cal *Calendar) Earliest(a Access, t placement.Timing, sizes []placement.Si
 			}
 		})
 	}
-	if t.Assumed == 0 { // Otherwise the gang could not start in a gap that only fits its estimate.
-		cal.tryGaps(a, t, sizes, &best)
-	}
+	cal.tryGaps(a, t, sizes, &best)
 	if best.domain == nil {
 		return nil
 	}
@@ -156,7 +154,7 @@ func (cal *Calendar) options(a Access, t placement.Timing, sizes []placement.Siz
 				continue
 			}
 			for _, model := range cal.placer.ModelsFor(r) {
-				if !yield(option{r, model, stay{a.Settled(), t.Startup(false) + t.RunTime(size, model)}}) {
+				if !yield(option{r, model, stayOf(a, t, t.Startup(false)+t.RunTime(size, model))}) {
 					return
 				}
 			}

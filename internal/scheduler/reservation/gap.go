@@ -2,6 +2,7 @@ package reservation
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"github.com/gangd/gangd/internal/scheduler/cluster"
@@ -137,9 +138,14 @@ func (tl *Timeline) busy(gpu int, member stay) []Span {
 		}
 	}
 	for _, s := range tl.bookings {
-		if s.gpus.Has(1 << gpu) {
-			out = append(out, Span{s.reservation.From, s.reservation.Until})
+		if !s.gpus.Has(1 << gpu) {
+			continue
 		}
+		from := s.reservation.From
+		if from != math.MinInt64 {
+			from -= int64(member.overrun)
+		}
+		out = append(out, Span{from, s.reservation.Until})
 	}
 	slices.SortFunc(out, func(x, y Span) int { return cmp.Compare(x.From, y.From) })
 	tl.scratch = out

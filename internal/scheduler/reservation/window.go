@@ -6,6 +6,7 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/placement"
 )
 
 // Window is a maintenance window on one node. If it has Tenants, it reserves the node for them.
@@ -46,6 +47,14 @@ func (a Access) hold(duration time.Duration) time.Duration {
 type stay struct {
 	access   Access
 	duration time.Duration
+	// overrun is how much longer than duration other gangs' reservations must assume the stay to last.
+	overrun time.Duration
+}
+
+// stayOf returns a gang's stay with the given expected duration.
+func stayOf(a Access, t placement.Timing, duration time.Duration) stay {
+	expectedEnd := After(t.Now.UnixNano(), duration)
+	return stay{a.Settled(), duration, time.Duration(t.AssumedEnd(expectedEnd) - expectedEnd)}
 }
 
 // closedTo returns the span that a stay must not overlap. It reports false if the window admits the gang. The span

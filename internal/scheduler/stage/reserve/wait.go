@@ -24,7 +24,7 @@ func KeepWaiting(c *place.Chooser) bool {
 	if DrainsTooLong(c, pending.Reservation) {
 		return false
 	}
-	if r := c.Engine.Calendar.Keep(c.Access, pending.Reservation, c.Sizes); r != nil {
+	if r := c.Engine.Calendar.Keep(c.Access, c.Timing, pending.Reservation, c.Sizes); r != nil {
 		c.Best = &place.Option{Action: place.Wait, Reservation: r}
 		c.Unchanged = true
 	}
