@@ -33,10 +33,11 @@ const (
 	UploadAwaited = contract.UploadAwaited
 )
 
+// TrialRun is how long a gang may run on borrowed GPUs without an estimate from its owner.
+const TrialRun = contract.TrialRun
+
 // The values of Config.Reclaim, which selects the gangs that fair share may preempt.
 const (
-	TrialRun = contract.TrialRun
-
 	ReclaimNone           = contract.ReclaimNone
 	ReclaimCheckpointed   = contract.ReclaimCheckpointed
 	ReclaimCheckpointable = contract.ReclaimCheckpointable

@@ -193,7 +193,7 @@ func (f *Follower) stop(d Stop) error {
 		return errNotRunning
 	}
 	resize := &state.Plan{Owner: r.ID, Resizes: true, Target: &placement.Result{}, Tenant: r.Tenant, AddedGPUs: max(0, d.To-r.Size.GPUs())}
-	if d.For != "" {
+	if d.For != "" && !d.Trial {
 		pending := e.state.Queue.ByID[d.For]
 		if pending == nil {
 			return fmt.Errorf("its preemptor %s is not pending", d.For)

@@ -44,7 +44,7 @@ func (p passRunner) run() (repeat bool) {
 		if p.Repeat && !p.Last {
 			return true // The next pass evaluates the lower tiers.
 		}
-		if !p.Last && (p.bypassLateVictim(t) || p.callOffSlowPlan(t)) {
+		if !p.Last && (p.bypassLateVictim(t) || p.overrideSlowPlan(t)) {
 			return true
 		}
 		if place.DeclinesFreeGPUs(p.Pass, t) {

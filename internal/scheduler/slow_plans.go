@@ -13,12 +13,13 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// An optional stop waits for its save however long that takes, and its plan holds GPUs meanwhile. That must not delay a
-// gang which could preempt the plan's owner for longer than its own victims may (protect.MaxWait).
+// An optional stop waits for its save however long that takes, and its plan holds GPUs meanwhile. A gang that could
+// preempt the plan's owner must not suffer from that. It uses the plan's idle GPUs if it should end before the save
+// does. Otherwise the plan is called off if the gang would wait longer than for its own victims (protect.MaxWait).
 
-// callOffSlowPlan cancels a plan that would keep one of a tier's blocked gangs waiting for too long, and reports
-// whether it did. The caller must then begin a new pass, in which that gang starts or preempts.
-func (p passRunner) callOffSlowPlan(t *state.Tier) bool {
+// overrideSlowPlan lets one of a tier's blocked gangs override a plan, and reports whether one did. The caller must then
+// begin a new pass.
+func (p passRunner) overrideSlowPlan(t *state.Tier) bool {
 	e := p.Engine
 	for _, plan := range e.Plans.All {
 		saving := savingFor(e, plan)
@@ -27,15 +28,43 @@ func (p passRunner) callOffSlowPlan(t *state.Tier) bool {
 		}
 		for _, r := range slices.Clone(e.Calendar.All()) {
 			pending := e.Queue.Holder(r)
-			if pending == nil || pending.Tier != t || !p.overrides(pending, plan, saving) || !p.startsWithout(pending, plan, saving) {
-				continue
+			if pending != nil && pending.Tier == t && p.outranks(pending, plan, saving) && p.override(pending, plan, saving) {
+				return true
 			}
-			if plan.Resizes {
-				p.scheduler.resume(saving[0])
-			} else {
-				p.scheduler.callOff(plan)
-			}
-			e.Cache.Invalidate(state.UntilEvent)
+		}
+	}
+	return false
+}
+
+// override starts a gang on a plan's idle GPUs, or calls the plan off for it. It reports whether it did either.
+func (p passRunner) override(pending *state.Pending, plan *state.Plan, saving []*state.Run) bool {
+	e := p.Engine
+	saved := slices.MaxFunc(saving, func(a, b *state.Run) int { return a.End.Compare(b.End) }).End
+	waitsTooLong := saved.After(state.Later(pending.Arrived, plan.CreatedAt).Add(protect.MaxWait(pending.Tier)))
+	if !waitsTooLong && pending.MinRunTime > saved.Sub(e.Now) {
+		return false
+	}
+	o := p.optionWithout(pending, plan, saving)
+	switch {
+	case o == nil || o.Action == place.Wait:
+		return false
+	case o.Action == place.StartNow && o.Target.End <= saved.UnixNano():
+		p.startGang(pending, o.Target, p.phaseOf(pending))
+	case !waitsTooLong:
+		return false
+	case plan.Resizes:
+		p.scheduler.resume(saving[0])
+	default:
+		p.scheduler.callOff(plan)
+	}
+	e.Cache.Invalidate(state.UntilEvent)
+	return true
+}
+
+// isOverridden reports whether a gang that started on a plan's idle GPUs still runs there.
+func isOverridden(e *state.Engine, plan *state.Plan) bool {
+	for r := range e.Runs.On(plan.Holds) {
+		if r.Stop == nil && !r.Began.Before(plan.CreatedAt) {
 			return true
 		}
 	}
@@ -60,10 +89,9 @@ func savingFor(e *state.Engine, plan *state.Plan) (saving []*state.Run) {
 	return saving
 }
 
-// overrides reports whether a gang could preempt a plan's owner, and would wait too long for the plan's saves.
-func (p passRunner) overrides(pending *state.Pending, plan *state.Plan, saving []*state.Run) bool {
-	limit := state.Later(pending.Arrived, plan.CreatedAt).Add(protect.MaxWait(pending.Tier))
-	if plan.Phase == state.ByGuarantee || !slices.ContainsFunc(saving, func(r *state.Run) bool { return r.End.After(limit) }) {
+// outranks reports whether a gang could preempt a plan's owner.
+func (p passRunner) outranks(pending *state.Pending, plan *state.Plan, saving []*state.Run) bool {
+	if plan.Phase == state.ByGuarantee {
 		return false
 	}
 	tier := saving[0].Tier
@@ -81,9 +109,9 @@ func (p passRunner) phaseOf(pending *state.Pending) state.Phase {
 	return state.ByShare
 }
 
-// startsWithout reports whether a gang with a reservation could start or preempt now if a plan were called off. It
+// optionWithout returns how a gang with a reservation could start or preempt now if a plan were called off, or nil. It
 // leaves the state as it found it.
-func (p passRunner) startsWithout(pending *state.Pending, plan *state.Plan, saving []*state.Run) bool {
+func (p passRunner) optionWithout(pending *state.Pending, plan *state.Plan, saving []*state.Run) *place.Option {
 	e := p.Engine
 	reservations := slices.Clone(e.Calendar.All())
 	stops := make([]*Stop, len(saving))
@@ -107,7 +135,7 @@ func (p passRunner) startsWithout(pending *state.Pending, plan *state.Plan, savi
 	c.MustStart = true
 	c.EachSize(true, place.Anywhere, c.OfferStart)
 	c.EachSize(c.Best == nil && preempt.MaySearch(c), place.Anywhere, func(size placement.Size) { preempt.OfferPreemption(c, size) })
-	return c.Best != nil && c.Best.Action != place.Wait
+	return c.Best
 }
 
 func setReservations(e *state.Engine, reservations []*reservation.Reservation) {

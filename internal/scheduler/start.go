@@ -66,6 +66,9 @@ func (e *Engine) planIsViable(p *state.Plan, pending *state.Pending, r *state.Ru
 			return false
 		}
 	}
+	if !leaving && isOverridden(e.state, p) {
+		return false
+	}
 	t := pending.Timing(e.state.Now)
 	end := e.state.Now.Add(t.Startup(false) + t.RunTime(size, p.Target.GPU)).UnixNano()
 	run := reservation.Span{From: cmp.Or(p.CreatedAt, e.state.Now).UnixNano(), Until: end}

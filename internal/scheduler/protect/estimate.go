@@ -12,17 +12,15 @@ import (
 // (AssumedRun). The one exception is a trial run, which is stopped before it has much to lose (state.Pending.MayTry).
 
 // AssumedRun returns the run time that other gangs must allow for if a gang's owner gave no estimate, and 0 otherwise.
-// That is the gang's max_run, or contract.MaxEstimate if it has none.
-//
-// A gang that saves can yield after its minimum run. As with an estimate, it may take MaxWait longer than assumed.
+// That is the gang's max_run, or contract.MaxEstimate if it has none. A gang that saves can yield sooner, after its
+// minimum run.
 func AssumedRun(c *contract.Config, pending *state.Pending) time.Duration {
 	if !c.Displaces() {
 		return 0
 	}
 	run := contract.UnestimatedRun(pending.Spec)
 	if run > 0 && CanBeReclaimed(c, pending) {
-		minRun := max(MinRun(c, PendingRestartCost(pending)), pending.Tier.Protected)
-		return min(run, max(0, minRun-contract.MaxWait))
+		return min(run, max(MinRun(c, PendingRestartCost(pending)), pending.Tier.Protected))
 	}
 	return run
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 	. "github.com/gangd/gangd/internal/sim/scenariotest"
 )
@@ -50,4 +51,25 @@ func TestSlowSave_ContinuesIfTheHigherTierGainsNothing(t *testing.T) {
 			h.LosesNothing()
 		})
 	}
+}
+
+func TestSlowSave_DraftsUseTheIdleGPUsMeanwhile(t *testing.T) {
+	s := slowTurn(8)
+	s.Drafts(6, 11*time.Hour+time.Minute, 10*time.Minute)
+	h := s.Run(t, 11*time.Hour+26*time.Minute)
+	for _, id := range []gang.ID{"draft-0", "draft-1", "draft-2"} {
+		h.StartsWithin(id, 0)
+	}
+	h.StartsWithin("wide", 25*time.Minute)
+	h.LosesNothing()
+}
+
+func TestSlowSave_GangThatOutlastsItHoldsNoOtherGPUs(t *testing.T) {
+	s := slowTurn(8)
+	s.Gang("session", "green", 1, 11*time.Hour+time.Minute, Day, Interactive, NoEstimate)
+	s.Gang("short", "yellow", 8, 14*time.Hour, time.Minute)
+	h := s.Run(t, 15*time.Hour)
+	h.StartsWithin("session", 0)
+	h.StartsWithin("short", 0)
+	h.LosesNothing()
 }

@@ -37,8 +37,12 @@ func AccessOf(e *state.Engine, pending *state.Pending) (a reservation.Access) {
 		return a
 	}
 	a = accessOnceLoaded(e, &pending.Gang)
-	a.MinHold += pending.Shape.Load * time.Duration(btoi(a.MinHold > 0))
-	a.MaxHold += pending.Shape.Load * time.Duration(btoi(a.MaxHold > yieldsAtOnce))
+	if a.MinHold > 0 {
+		a.MinHold += pending.Shape.Load
+	}
+	if a.MaxHold > yieldsAtOnce {
+		a.MaxHold += pending.Shape.Load
+	}
 	return a
 }
 
@@ -79,14 +83,19 @@ func accessOnceLoaded(e *state.Engine, g *contract.Gang) (a reservation.Access) 
 	return a
 }
 
-// losesLittle reports whether a gang would lose under MaxWait if it were stopped. A short learned estimate counts,
-// because the gang then gets only a trial run (see LeavesAt). No estimate counts once the gang has outlasted it.
+// losesLittle reports whether a gang would lose under MaxWait if it were stopped. A short learned estimate counts for a
+// gang without checkpoints, because that gang gets only a trial run (see LeavesAt). No estimate counts once the gang
+// has outlasted it.
 func losesLittle(g *contract.Gang) bool {
+	s := g.Spec
 	expected := max(g.Remaining(), g.Lost)
-	if longest := contract.UnestimatedRun(g.Spec); longest > 0 {
-		return longest < contract.MaxWait || g.Spec.LearnedEstimate && g.Done < g.Spec.Estimate && expected <= state.LongestTried
+	withinEstimate := g.Done < s.Estimate
+	longest := contract.UnestimatedRun(s)
+	if longest == 0 {
+		return withinEstimate && expected < contract.MaxWait
 	}
-	return g.Done < g.Spec.Estimate && expected < contract.MaxWait
+	getsTrial := s.LearnedEstimate && s.Checkpoint == nil && withinEstimate && expected <= state.LongestTried
+	return getsTrial || longest < contract.MaxWait
 }
 
 func roundHold(d time.Duration) time.Duration { return (d + holdPrecision - 1).Truncate(holdPrecision) }
@@ -107,7 +116,8 @@ func LeavesAt(e *state.Engine, r *state.Run, w *contract.Window) time.Time {
 	}
 	at := w.From.Add(-OptionalStopGrace(r))
 	// A run that is about to end may do so. A run that has started since was allowed to because of its expected end.
-	if !r.End.After(w.From) && (!r.EndIsGuessed(e.Now) || !r.Began.Before(at)) {
+	guessed := r.EndIsGuessed(e.Now) || r.Spec.LearnedEstimate && !r.EstimateFromProgress
+	if !r.End.After(w.From) && (!guessed || !r.Began.Before(at)) {
 		return state.Later(at, r.End)
 	}
 	return at

@@ -282,3 +282,12 @@ func requireNoWaitBesideOthers(t *testing.T, h *History, g *Life, seed uint64) {
 		}
 	}
 }
+
+func TestTenantWindow_SlowSaverBorrowsNothingOnALearnedEstimate(t *testing.T) {
+	s := reserved(1)
+	s.Gang("training", "red", 8, opens+time.Minute, Day, Learned(5*time.Minute), Checkpoint(6*time.Hour, 20*time.Minute, time.Minute))
+	s.Gang("paper", "lab", 8, opens+3*time.Hour, time.Hour)
+	h := s.Run(t, 2*Day)
+	h.StartsWithin("paper", 0)
+	h.LosesNothing()
+}

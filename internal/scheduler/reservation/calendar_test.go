@@ -65,14 +65,15 @@ func TestSlots_FindsGapsBetweenReservations(t *testing.T) {
 }
 
 func TestRenew_SkipsAGapThatFitsOnlyAGuess(t *testing.T) {
-	for assumed, want := range map[time.Duration]int64{0: 0, 30: 0, 50: 60} {
+	for assumed, want := range map[time.Duration]int64{0: 1, 30: 1, 50: 60} {
 		c := clustertest.New(t, "a")
 		cal := calendarOf(c)
+		cal.Reset(time.Unix(0, 1))
 		holds := []Hold{{cal.Timeline(c.Node("n0")), clustertest.Whole}}
 		cal.Add(&Reservation{From: 40, Start: 40, Until: 60, Holds: holds})
 		closed := &Reservation{From: math.MinInt64, Until: 10, Holds: holds}
 		sizes := []placement.Size{{Request: placement.Request{Members: 1, PerNode: 8, Require: -1}, Slower: 1}}
-		timing := placement.Timing{Now: time.Unix(0, 0), Work: 10, Assumed: assumed}
+		timing := placement.Timing{Now: time.Unix(0, 1), Work: 10, Assumed: assumed}
 		if r := cal.Renew(Access{}, timing, closed, sizes); r == nil || r.Start != want {
 			t.Errorf("assuming a run of %d: got %+v, want a start at %d", assumed, r, want)
 		}

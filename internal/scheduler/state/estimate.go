@@ -76,8 +76,11 @@ func (e *Engine) ExtendGuessedEnds() {
 const LongestTried = 10 * time.Minute
 
 // MayTry reports whether a gang is expected to end within a trial run, at any of its sizes and speeds. A gang that has
-// outlasted one trial run gets no other.
+// outlasted one trial run gets no other, and neither does a gang that could not be stopped.
 func (p *Pending) MayTry() bool {
+	if p.Spec.Pinned {
+		return false
+	}
 	run := max(p.Estimate-p.Done, p.Lost)
 	if !p.Spec.LearnedEstimate {
 		return run <= LongestTried // The default estimate does not depend on the GPUs.

@@ -20,7 +20,7 @@ func withoutGuess(e *state.Engine, borrower *state.Pending, l state.Loan, needed
 	if run == 0 {
 		return l
 	}
-	if mayTry && run > contract.TrialRun && e.Now.Add(run).After(needed) {
+	if mayTry && run > contract.MaxWait && e.Now.Add(run).After(needed) {
 		l.Trial = true
 		return l
 	}
@@ -47,7 +47,8 @@ func sliceTrial(e *state.Engine, pending *state.Pending, placed *placement.Resul
 }
 
 // EndTrials stops the runs that have outlasted their trial run, even if their lender cannot start yet. A later stop
-// would lose more work. A run that is no longer in any gang's way continues without a loan.
+// would lose more work. A run continues without a loan if it is no longer in any gang's way, or if no gang was
+// waiting at the end of its trial.
 func EndTrials(e *state.Engine) {
 	if len(e.Runs.ByEnd) == 0 || e.Runs.ByEnd[0].End.After(e.Now) {
 		return // No run is expected to end later than its trial.
@@ -57,16 +58,20 @@ func EndTrials(e *state.Engine) {
 			continue
 		}
 		lender := lenderOf(e, r)
-		if lender == nil || lender.Suspended() || e.Unrunnable(lender.Shape) || !e.Config.Reclaims() || reservesElsewhere(lender, r) {
+		if !e.Config.Reclaims() || !blocksLender(e, r, lender) || r.TimeRunning(e.Now) >= contract.MaxWait {
 			r.Loan = state.Loan{}
 			continue
 		}
-		by := e.Now.Add(protect.Grace(lender.Tier))
-		e.Stop(r, contract.Stop{Cause: contract.Preempted, Mode: contract.Hard, For: lender.ID, OnLoan: true, Trial: true, By: by})
+		halt := protect.HaltFor(r, lender.Tier, false, e.Now, e.Config.Policy)
+		e.Stop(r, contract.Stop{Cause: contract.Preempted, Mode: halt.Mode, For: lender.ID, OnLoan: true, Trial: true, By: e.Now.Add(halt.Grace)})
 	}
 }
 
-// reservesElsewhere reports whether a run started on a reservation that has since moved to other GPUs.
-func reservesElsewhere(lender *state.Pending, r *state.Run) bool {
-	return protect.StartedOnReservation(r, lender) && lender.Reservation != nil && !lender.Reservation.Overlaps(r.Place)
+// blocksLender reports whether a run is still in the way of its lender, which may be nil.
+func blocksLender(e *state.Engine, r *state.Run, lender *state.Pending) bool {
+	if lender == nil || lender.Held || e.Unrunnable(lender.Shape) {
+		return false
+	}
+	reservesElsewhere := protect.StartedOnReservation(r, lender) && lender.Reservation != nil && !lender.Reservation.Overlaps(r.Place)
+	return !reservesElsewhere
 }

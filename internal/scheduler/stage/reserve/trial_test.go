@@ -20,12 +20,13 @@ func gapOf90Minutes(duration time.Duration, attributes ...string) *Scenario {
 
 func TestBackfill_LosesNoWorkToAGuess(t *testing.T) {
 	for name, attributes := range map[string][]string{
-		"no estimate":                 {NoEstimate},
-		"a lower tier":                {Learned(30 * time.Minute), Background},
-		"not preemptible":             {NoEstimate, Pinned},
-		"a long learned estimate":     {Learned(30 * time.Minute)},
-		"a max_run beyond the gap":    {Learned(30 * time.Minute), `max_run = "3h"`},
-		"saves that take a long time": {NoEstimate, Checkpoint(6*time.Hour, 20*time.Minute, 5*time.Minute)},
+		"no estimate":     {NoEstimate},
+		"a lower tier":    {Learned(30 * time.Minute), Background},
+		"not preemptible": {NoEstimate, Pinned},
+		"not preemptible, and thought to be short": {Learned(time.Minute), Pinned},
+		"a long learned estimate":                  {Learned(30 * time.Minute)},
+		"a max_run beyond the gap":                 {Learned(30 * time.Minute), `max_run = "3h"`},
+		"saves that take a long time":              {NoEstimate, Checkpoint(6*time.Hour, 20*time.Minute, 5*time.Minute)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := gapOf90Minutes(2*time.Hour, attributes...).Run(t, Day)
