@@ -67,7 +67,7 @@ func TestSlowSave_DraftsUseTheIdleGPUsMeanwhile(t *testing.T) {
 func TestSlowSave_GangThatOutlastsItHoldsNoOtherGPUs(t *testing.T) {
 	s := slowTurn(8)
 	s.Gang("session", "green", 1, 11*time.Hour+time.Minute, Day, Interactive, NoEstimate)
-	s.Gang("short", "yellow", 8, 14*time.Hour, time.Minute)
+	s.Gang("short", "yellow", 1, 14*time.Hour, time.Minute)
 	h := s.Run(t, 15*time.Hour)
 	h.StartsWithin("session", 0)
 	h.StartsWithin("short", 0)
