@@ -27,10 +27,10 @@ const firstFrame = () => !picture.hidden && fields.input_reference.files[0];
 /** compose brings the form to life. Each video that comes of it is handed to `made`. */
 export async function compose(made) {
   submits(form, {
-    request,
+    request: () => ({ path: "/v1/videos", body: encode(request()) }),
     refused,
     made(video) {
-      lastSent = { id: video.id, images: Object.entries(wish()).filter(([, value]) => value instanceof File) };
+      lastSent = { id: video.id, images: Object.entries(request()).filter(([, value]) => value instanceof File) };
       fields.prompt.value = "";
       show(note, "");
       inputs.clearImages();
@@ -162,14 +162,12 @@ function offerSizes() {
   fields.size.selectedIndex = Math.max(0, values.indexOf(pickedSize));
 }
 
-/** wish is the request: the fields that have a value. */
-function wish() {
+/** request returns the fields that have a value. */
+function request() {
   const names = ["prompt", "model", "size", "seconds", "tier", "fps"];
   const values = [...names.map((name) => [name, fields[name].value]), ["input_reference", firstFrame()]];
   return { ...inputs.values(), ...Object.fromEntries(values.filter(([, value]) => value)) };
 }
-
-const request = () => ({ path: "/v1/videos", body: encode(wish()) });
 
 /** refused shows an error at the field that it is about, or takes all errors away. */
 function refused(err) {
@@ -205,7 +203,7 @@ function changed() {
   const room = model()?.max_prompt_bytes;
   const length = encoder.encode(fields.prompt.value).length;
   show(document.getElementById("prompt-room"), length > room * nearlyFull ? `${length} of ${room} bytes` : "");
-  estimate.update(wish());
+  estimate.update(request());
 }
 
 function showPicture() {

@@ -1,4 +1,4 @@
-// A form whose wish is granted once, however often it has to be sent.
+// A form whose request takes effect once, however often it has to be sent.
 
 import { RetryNote } from "./retry-note.js";
 import { ask, insist } from "./server.js";
@@ -20,7 +20,7 @@ function newKey() {
 
 /**
  * submits has a form send what `request` returns, {path, body}, and hands the answer to `made`. `refused` shows an error.
- * The Idempotency-Key lasts until the wish changes, is granted or refused: what was sent twice is made once.
+ * The Idempotency-Key lasts until the request changes, succeeds or is refused, so a request that is sent twice takes effect once.
  */
 export function submits(form, { request, made, refused }) {
   const fields = form.querySelector("fieldset");
