@@ -60,6 +60,17 @@ func TestPushFromRun_NeedsPartialForALinkThatLeadsOutside(t *testing.T) {
 			files.Add(g.t.Context(), dirtar.Source{Root: dir, Baseline: baseline})
 			g.must(delivery.Upload{Ref: delivery.Ref{Gang: g.ID, Attempt: 1}, Files: files, Checkpoint: new(dirtar.Listing)}.Put(g.t.Context(), g.store))
 		}},
+		"runner's result": {"GANG:", func(g tuningGang) {
+			dir, err := os.OpenRoot(modelTree(g.t, written))
+			g.must(err)
+			files := new(dirtar.Listing)
+			defer files.Close()
+			files.Add(g.t.Context(), dirtar.Source{Root: dir})
+			archive, err := delivery.PutResult(g.t.Context(), g.store, delivery.Ref{Gang: g.ID, Attempt: 1}, files)
+			g.must(err)
+			g.MoreOutput = false
+			g.AddKeeperOutput(gang.OutputOf(0, archive))
+		}},
 		"checkpoint": {"GANG:checkpoint/", func(g tuningGang) {
 			g.save(treeOf(g.putFile("model/weights", "w", 1), link("model/vae"), g.putFile("whole/weights", "w", 1), link("whole/.venv")))
 		}},

@@ -6,6 +6,7 @@
 //
 //	artifacts/GANG/partial/ATTEMPT-MEMBER.json           the manifest
 //	artifacts/GANG/partial/ATTEMPT-MEMBER.json.progress  marks an upload in progress
+//	artifacts/GANG/partial/ATTEMPT-MEMBER.links          the links that a runner's result directory omits
 //	artifacts/GANG/SHA256.*                              archives, as package pieces stores them
 //
 // A gang's output is the merge of its deliveries, the newest attempt first.

@@ -58,13 +58,23 @@ type deliveries map[Ref]Manifest
 // keepers that were killed or disconnected. From the record it adds the results that keepers stored directly, and the
 // uploads that have not started yet.
 func (r Reader) find(ctx context.Context, g *gang.Record) (deliveries, error) {
-	all, err := r.readManifests(ctx, g.ID)
+	manifestKeys, linkKeys, err := r.listKeys(ctx, g.ID)
+	if err != nil {
+		return nil, err
+	}
+	all, err := r.readManifests(ctx, manifestKeys)
+	if err != nil {
+		return nil, err
+	}
+	links, err := r.readManifests(ctx, linkKeys)
 	if err != nil {
 		return nil, err
 	}
 	addUnlessListed := func(attempt, member int, m Manifest) {
 		ref := Ref{g.ID, attempt, member}
 		if _, listed := all[ref]; !listed {
+			m.OmittedLinks = links[ref].OmittedLinks
+			m.Incomplete = m.Incomplete || links[ref].Incomplete // a damaged list could hide a link
 			all[ref] = m
 		}
 	}
@@ -89,19 +99,31 @@ func (r Reader) find(ctx context.Context, g *gang.Record) (deliveries, error) {
 	return all, r.addFinalParts(ctx, g, all)
 }
 
-func (r Reader) readManifests(ctx context.Context, id gang.ID) (deliveries, error) {
-	keys := make(map[Ref]string)
-	err := r.Store.Walk(ctx, manifestPrefix(id), func(o blob.Object) error {
-		ref := Ref{Gang: id}
-		_, err := fmt.Sscanf(path.Base(o.Key), manifestName, &ref.Attempt, &ref.Member)
-		if err == nil && (keys[ref] == "" || !strings.HasSuffix(o.Key, progressSuffix)) {
-			keys[ref] = o.Key
+// listKeys returns the keys of a gang's manifests, and of its lists of omitted links.
+func (r Reader) listKeys(ctx context.Context, id gang.ID) (manifests, links map[Ref]string, err error) {
+	manifests = make(map[Ref]string)
+	links = make(map[Ref]string)
+	err = r.Store.Walk(ctx, manifestPrefix(id), func(o blob.Object) error {
+		if ref, found := parseName(id, o.Key, linksName); found {
+			links[ref] = o.Key
+		}
+		ref, found := parseName(id, o.Key, manifestName)
+		if found && (manifests[ref] == "" || !strings.HasSuffix(o.Key, progressSuffix)) {
+			manifests[ref] = o.Key
 		}
 		return nil
 	})
-	if err != nil {
-		return nil, err
-	}
+	return manifests, links, err
+}
+
+// parseName returns the delivery that a key belongs to, if the key's last part starts with a name in the format.
+func parseName(id gang.ID, key, format string) (Ref, bool) {
+	ref := Ref{Gang: id}
+	_, err := fmt.Sscanf(path.Base(key), format, &ref.Attempt, &ref.Member)
+	return ref, err == nil
+}
+
+func (r Reader) readManifests(ctx context.Context, keys map[Ref]string) (deliveries, error) {
 	refs := slices.Collect(maps.Keys(keys))
 	manifests := make([]Manifest, len(refs))
 	reads, ctx := errgroup.WithContext(ctx)

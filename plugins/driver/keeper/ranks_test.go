@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -23,6 +24,7 @@ import (
 	"github.com/gangd/gangd/internal/node/runner"
 	"github.com/gangd/gangd/internal/store/blob"
 	"github.com/gangd/gangd/internal/store/checkpoint"
+	"github.com/gangd/gangd/internal/store/delivery"
 	"github.com/gangd/gangd/plugins/driver/cgroup"
 	"github.com/gangd/gangd/plugins/driver/keeper/hooks"
 	"github.com/gangd/gangd/plugins/driver/keeper/launch"
@@ -312,6 +314,27 @@ func TestStoreResults_ReadsOnlyTheOutputDirectory(t *testing.T) {
 	}
 	if a, thumb, err := storeResults(t.Context(), run, []runner.Result{{}}, taskDir); a != nil || thumb != nil || err != nil {
 		t.Errorf("a member without artifact: %v, %v, %v", a, thumb, err)
+	}
+}
+
+func TestStoreResults_RecordsTheLinksThatADirectoryOmits(t *testing.T) {
+	taskDir := t.TempDir()
+	run := &linkpb.Run{Gang: "sea-1", Attempt: 2, Member: 1, BlobUrl: "file://" + t.TempDir()}
+	model := filepath.Join(taskDir, taskdir.RunOutput(run), "model")
+	if err := errors.Join(os.MkdirAll(model, 0o755), os.Symlink("/weights/base/vae", filepath.Join(model, "vae"))); err != nil {
+		t.Fatal(err)
+	}
+	a, _, storeErr := storeResults(t.Context(), run, []runner.Result{{Path: "model"}}, taskDir)
+	store, err := blob.Open(t.Context(), run.BlobUrl)
+	if err := errors.Join(storeErr, err); err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	g := &gang.Record{ID: "sea-1", State: gang.Succeeded, Attempt: 2}
+	g.AddKeeperOutput(gang.OutputOf(1, gang.Artifact{Key: a.GetKey(), SHA256: a.GetSha256(), Bytes: a.GetBytes()}))
+	listing, err := delivery.Reader{Store: store}.List(t.Context(), g, 0)
+	if err != nil || len(listing.Parts) != 1 || !slices.Equal(listing.OmittedLinks, []string{"vae"}) {
+		t.Errorf("the output is %+v, %v; want one archive, and the omitted link vae", listing, err)
 	}
 }
 

@@ -69,7 +69,7 @@ func storeResults(ctx context.Context, run *linkpb.Run, results []runner.Result,
 			var files dirtar.Listing
 			defer files.Close()
 			files.Add(ctx, dirtar.Source{Root: dir, Paths: []string{at}})
-			return storeDirectory(ctx, bucket, gang.ID(run.GetGang()), &files)
+			return storeDirectory(ctx, bucket, run, &files)
 		}
 		a, err := storeFile(ctx, bucket, gang.ID(run.GetGang()), root, filepath.Join(taskDir, output), path, contentType)
 		if err != nil {
@@ -123,8 +123,9 @@ func openSubdirectory(root *os.Root, rootPath, path string) (*os.Root, string) {
 }
 
 // storeDirectory stores files as a tar archive.
-func storeDirectory(ctx context.Context, bucket *blob.Store, id gang.ID, files *dirtar.Listing) (*linkpb.Artifact, error) {
-	a, err := delivery.PutArchive(ctx, bucket, id, files)
+func storeDirectory(ctx context.Context, bucket *blob.Store, run *linkpb.Run, files *dirtar.Listing) (*linkpb.Artifact, error) {
+	ref := delivery.Ref{Gang: gang.ID(run.GetGang()), Attempt: int(run.GetAttempt()), Member: int(run.GetMember())}
+	a, err := delivery.PutResult(ctx, bucket, ref, files)
 	if err != nil {
 		return nil, fmt.Errorf("store the output directory: %w", err)
 	}
