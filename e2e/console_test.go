@@ -34,7 +34,6 @@ type consoleTest struct {
 func testConsole(t *testing.T, cluster *testCluster) {
 	c := &consoleTest{testCluster: cluster}
 	t.Cleanup(func() { c.awaitIdle(waitTimeout) }) // runs after the cleanups that cancel the gangs
-	c.submitGangs()
 	tab, closeBrowser := uitest.Browser(t.Context())
 	defer closeBrowser()
 	faults, err := uitest.Watch(tab)
@@ -43,7 +42,10 @@ func testConsole(t *testing.T, cluster *testCluster) {
 	c.pageErrors = faults
 
 	c.do("sign-in", uitest.On(uitest.Desktop), c.open(""), uitest.SignIn("wrong"), uitest.Shows("form", "invalid"))
-	c.do("overview", c.signIn("operator.token"), uitest.MapDrawn(), uitest.Shows(".legend", "studio 2"))
+	c.do("signed-in", c.signIn("operator.token"))
+	c.followPreemptedRun()
+	c.submitGangs()
+	c.do("overview", c.open(""), uitest.MapDrawn(), uitest.Shows(".legend", "studio 2"))
 	c.exploreMap()
 	c.filterAndHold()
 	c.inspectFinishedGangs()
@@ -110,7 +112,7 @@ func (c *consoleTest) exploreMap() {
 
 func (c *consoleTest) filterAndHold() {
 	row := tableRow(c.queued)
-	c.do("gangs", chromedp.KeyEvent("gg"), uitest.Shows(row, "needs 16 GPUs"), uitest.Shows(row+" time", "in "))
+	c.do("gangs", chromedp.KeyEvent("gg"), uitest.Shows(row, "needs 16 GPUs"), uitest.Shows(row, "expected to start in"))
 	c.do("hold", chromedp.KeyEvent("/"), uitest.Type("input:focus", "train"), uitest.Absent(tableRow(c.running)), uitest.Click(row, "Hold"), uitest.Shows(row, "held"),
 		uitest.Until(`location.search === "?search=train" && document.activeElement.value === "train"`))
 	if !c.status(c.queued).Held {
@@ -124,7 +126,7 @@ func (c *consoleTest) inspectFinishedGangs() {
 	c.do("succeeded", c.openGang(c.succeeded), uitest.Shows("[data-key='Finished attempts']", "completed"), uitest.Shows("[data-key=Logs]", "End of the log"),
 		uitest.Until(`document.querySelector(".result video")?.videoWidth > 0`))
 	dir := c.t.TempDir()
-	c.do("download", uitest.DownloadTo(dir), uitest.Click("[data-key=Result]", "Download"))
+	c.do("download", uitest.DownloadTo(dir), uitest.Click("[data-key=Files]", "Download"))
 	want := c.status(c.succeeded).Artifact.SHA256
 	c.eventually(waitTimeout, "the result is downloaded", func() string {
 		if file, err := os.ReadFile(filepath.Join(dir, string(c.succeeded)+".mp4")); fmt.Sprintf("%x", sha256.Sum256(file)) != want {

@@ -55,6 +55,8 @@ type Gang struct {
 	Lanes               []MemberStatus    `json:"lanes,omitempty" jsonschema:"Status of each member and its lane"`
 	AvoidNames          []string          `json:"avoid_names,omitempty" jsonschema:"Names of the nodes in avoid"`
 
+	StatusDescription string `json:"status_description,omitempty" jsonschema:"What gangd status lists as the reason: the idle warning, or else the wait reason, or else why the gang or its last attempt ended"`
+
 	PendingStop PendingStop `json:"pending_stop,omitzero" jsonschema:"A pause, or a cancel with a last save, that is in progress"`
 	StopError   string      `json:"stop_error,omitempty" jsonschema:"Why the latest such request got no last save"`
 

@@ -230,7 +230,7 @@ func newAgent(ctx context.Context, cfg *config.Agent, client *nomad.Client, lane
 		Reports: a.loop, Archive: &archive.Archive{Store: a.blobs}, History: historyPort{&archive.Archive{Store: a.blobs}, a.loop},
 		Gate: a.guards.httpGate, Audit: a.guards.audit, TLS: a.guards.http, Page: ui.ConsoleHandler(), Execs: execPort{a.link},
 		Checkpoints: checkpoint.Reader{Store: a.blobs, SharedDir: a.nomad.CheckpointDir}, Outputs: delivery.Reader{Store: a.blobs},
-		LiveLogs: logPort{a.link},
+		LiveLogs: logPort{a.link}, Downloads: blobObjects{a.blobs},
 	}
 	if cfg.Videos != nil {
 		videoMetrics := service.NewMetrics()
@@ -398,6 +398,16 @@ func (o blobObjects) Open(ctx context.Context, key string) (io.ReadSeekCloser, e
 		err = fmt.Errorf("%w: %w", err, fs.ErrNotExist)
 	}
 	return body, err
+}
+
+// OpenVerified implements download.Store.
+func (o blobObjects) OpenVerified(ctx context.Context, a gang.Artifact) (io.ReadSeekCloser, error) {
+	return pieces.OpenVerified(ctx, o.store, a)
+}
+
+// Fetch implements download.Store.
+func (o blobObjects) Fetch(ctx context.Context, a gang.Artifact, to io.Writer) error {
+	return pieces.Fetch(ctx, o.store, a, to)
 }
 
 // checkpoints finds, commits and removes gangs' checkpoints for the coordinator.

@@ -140,6 +140,20 @@ func bearerToken(r *http.Request) string {
 	return secret
 }
 
+// maxTokenFormBytes limits the form that is read before its sender is authenticated.
+const maxTokenFormBytes = 4 << 10
+
+// withFormToken moves the token of a posted form to the Authorization header. It ignores a token in the URL.
+func withFormToken(next http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		r.Body = http.MaxBytesReader(w, r.Body, maxTokenFormBytes)
+		if secret := r.PostFormValue("token"); secret != "" {
+			r.Header.Set("Authorization", "Bearer "+secret)
+		}
+		next(w, r)
+	}
+}
+
 // writeAudit adds a request to the audit log. It skips reads that were not denied, and requests that were forwarded,
 // which the leader audits.
 func (s *Server) writeAudit(w http.ResponseWriter, r *http.Request, info *rest.RequestInfo) {

@@ -34,9 +34,7 @@ func (s *Server) sendArtifact(w http.ResponseWriter, r *http.Request, descriptio
 		return err
 	}
 	if v, isVideo := video.FromGangID(g.ID); isVideo { // the ID identifies a video's gang even if its specification is lost
-		// The gang's raw output is never served, because moderation may not have checked it yet, or may have rejected it.
-		return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNoArtifact, Param: "id",
-			Message: fmt.Sprintf("%s belongs to a video: download it from /v1/videos/%s/content", g.ID, v)}
+		return videoGangProblem(g.ID, v)
 	}
 	a := selectArtifact(g)
 	if a == nil {
@@ -53,6 +51,12 @@ func (s *Server) sendArtifact(w http.ResponseWriter, r *http.Request, descriptio
 	download.Key = strings.Replace(a.Key, gang.PiecesExtension, ".tar", 1)
 	rest.SendFile(w, r, s.log, string(g.ID), &download, body)
 	return nil
+}
+
+// videoGangProblem refuses the raw output of a video's gang. Moderation may not have checked it yet, or may have rejected it.
+func videoGangProblem(id gang.ID, v video.ID) *rest.Problem {
+	return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNoArtifact, Param: "id",
+		Message: fmt.Sprintf("%s belongs to a video: download it from /v1/videos/%s/content", id, v)}
 }
 
 func blobProblem(id gang.ID, what, key string, err error) *rest.Problem {

@@ -1,10 +1,8 @@
 package api
 
 import (
-	"cmp"
 	"fmt"
 	"net/http"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -32,36 +30,6 @@ type ConsoleSummary struct {
 	Quarantines    []client.QuarantineStatus `json:"quarantines,omitempty"`
 	Conditions     []client.Finding          `json:"conditions,omitempty"`
 	Validating     map[string]int            `json:"validating,omitempty" jsonschema:"Rendered videos by phase of validation; not for tenants"`
-}
-
-// ConsoleGangs is a page of the console's gang table.
-type ConsoleGangs struct {
-	Gangs    []ConsoleGang `json:"gangs"`
-	Page     int           `json:"page"`
-	PageSize int           `json:"page_size"`
-	Total    int           `json:"total"`
-}
-
-// ConsoleGang is a row of the console's gang table.
-type ConsoleGang struct {
-	ID       string `json:"id"`
-	State    string `json:"state"`
-	Tenant   string `json:"tenant"`
-	Tier     string `json:"tier"`
-	Model    string `json:"model,omitempty"`
-	GPUs     int    `json:"gpus"`
-	Held     bool   `json:"held,omitempty"`
-	Since    int64  `json:"since_ms" jsonschema:"When the gang was last queued, was placed, or ended, in Unix milliseconds"`
-	Position int    `json:"position,omitempty"`
-	Code     string `json:"code,omitempty"`
-	Reason   string `json:"reason,omitempty" jsonschema:"Why the gang is pending, or why it was stopped"`
-	Starts   int64  `json:"starts_ms,omitempty" jsonschema:"Expected start in Unix milliseconds"`
-	Step     int    `json:"step,omitempty"`
-	Steps    int    `json:"steps,omitempty"`
-
-	Telemetry   *client.Telemetry   `json:"telemetry,omitempty"`
-	IdleMillis  int64               `json:"idle_ms,omitempty"`
-	Utilization *client.Utilization `json:"utilization,omitempty" jsonschema:"The mean of a gang that has ended"`
 }
 
 // consoleHandler serves a request from a snapshot. tenant is empty for a caller that may see all tenants.
@@ -145,40 +113,6 @@ func getConsoleMap(w http.ResponseWriter, r *http.Request, snapshot *console.Sna
 	h.Set("Content-Length", strconv.Itoa(len(body)))
 	_, _ = w.Write(body) // the client may have disconnected
 	return nil
-}
-
-func listConsoleGangs(w http.ResponseWriter, r *http.Request, snapshot *console.Snapshot, tenant string) error {
-	filter, err := parseConsoleFilter(r.URL.Query())
-	if err != nil {
-		return err
-	}
-	gangs, page, total := snapshot.Gangs(tenant, filter)
-	rows := convertAll(gangs, func(g *ganginfo.Summary) ConsoleGang {
-		return ConsoleGang{
-			ID: string(g.ID), State: string(g.State), Tenant: g.Tenant, Tier: g.Tier, Model: g.Model, GPUs: g.GPUs, Held: g.Held,
-			Since: g.Since, Position: g.Position, Code: string(g.Code), Starts: g.Starts, Step: g.Step, Steps: g.Steps,
-			Telemetry: g.Telemetry, IdleMillis: g.IdleMillis, Utilization: utilizationView(g.Utilization),
-			Reason: cmp.Or(g.Detail, g.Why),
-		}
-	})
-	rest.WriteJSON(w, http.StatusOK, ConsoleGangs{Gangs: rows, Page: page, PageSize: console.PageSize, Total: total})
-	return nil
-}
-
-var consolePhases = map[string]console.Phase{"": console.AnyPhase, "placed": console.Placed, "pending": console.Pending, "finished": console.Finished}
-
-func parseConsoleFilter(q url.Values) (console.Filter, error) {
-	phase, known := consolePhases[q.Get("phase")]
-	if !known {
-		return console.Filter{}, rest.Invalid("phase", "phase must be one of placed, pending, finished")
-	}
-	page, err := strconv.Atoi(cmp.Or(q.Get("page"), "1"))
-	if err != nil || page < 1 {
-		return console.Filter{}, rest.Invalid("page", "page must be a positive integer")
-	}
-	return console.Filter{
-		Phase: phase, Tenant: q.Get("tenant"), Tier: q.Get("tier"), Code: client.WaitCode(q.Get("code")), Search: strings.TrimSpace(q.Get("search")), Page: page,
-	}, nil
 }
 
 func getConsoleNode(w http.ResponseWriter, r *http.Request, snapshot *console.Snapshot, _ string) error {

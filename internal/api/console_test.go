@@ -2,9 +2,12 @@ package api
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"strings"
 	"testing"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
@@ -13,7 +16,9 @@ func (s *fakeScheduler) Overview(context.Context) (out ganginfo.Overview, err er
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, g := range s.gangs {
-		out.Gangs = append(out.Gangs, ganginfo.Summary{ID: g.ID, State: g.State, Tenant: g.Tenant, GPUs: g.GPUs, Why: g.Why})
+		out.Gangs = append(out.Gangs, ganginfo.Summary{
+			ID: g.ID, State: g.State, Tenant: g.Tenant, GPUs: g.GPUs, Spec: g.Spec, Attempt: g.Attempt, Why: g.Why, Reason: g.Reason, Wait: g.Wait, Interrupted: g.Times.Queued,
+		})
 	}
 	return out, s.fail
 }
@@ -49,6 +54,45 @@ func TestConsole_ShowsATenantOnlyItsOwnWork(t *testing.T) {
 		if _, body := a.call(t, a.operator, "GET", "/v1/console/"+path, ""); !strings.Contains(body, string(theirGang)) {
 			t.Errorf("%s for an operator: %s, want it to include the other tenant's gang", path, body)
 		}
+	}
+}
+
+func TestConsoleGangs_ShowEachCallerWhatItsListShows(t *testing.T) {
+	wait := &ganginfo.WaitReason{Code: client.WaitVictims, Detail: "waiting for GPUs", Victims: []gang.ID{theirGang}, StartsInMillis: 5000}
+	wait.Blocker.Guessed = true
+	for name, c := range map[string]struct {
+		state               gang.State
+		wait                *ganginfo.WaitReason
+		reason, lastAttempt string
+	}{
+		"running again": {gang.Running, nil, "last attempt ended: preempted", ""},
+		"stopping":      {gang.Preempting, nil, "preempted", ""},
+		"waiting":       {gang.Queued, wait, "(a guess", "last attempt ended: preempted"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a := newSecuredAgent(t)
+			g := &a.gangs[0]
+			g.State = c.state
+			g.Attempt = 2
+			g.Why = "preempted"
+			g.Times.Queued = 1
+			g.Spec = &gang.Spec{Overrides: &gang.Overrides{Command: "private"}}
+			if c.wait != nil {
+				g.SetWait(c.wait)
+			}
+			for _, secret := range []string{a.operator, a.acme, a.newViewerSecret()} {
+				want, err := a.client(t, secret).Gang(t.Context(), string(ourGang))
+				_, body := a.call(t, secret, "GET", "/v1/console/gangs?phase=restarted", "")
+				var page ConsoleGangs
+				if err := errors.Join(err, json.Unmarshal([]byte(body), &page)); err != nil || len(page.Gangs) != 1 {
+					t.Fatalf("%s: %v, want one row", body, err)
+				}
+				row := page.Gangs[0]
+				if row.Reason != want.StatusDescription || !strings.Contains(row.Reason, c.reason) || row.LastAttempt != c.lastAttempt || row.Attempt != 2 || row.Command != want.Command {
+					t.Errorf("the row is %s, but the gang has the description %q and the command %q", body, want.StatusDescription, want.Command)
+				}
+			}
+		})
 	}
 }
 

@@ -40,7 +40,7 @@ func convertOptional[From, To any](in *From, convert func(From) To) *To {
 // GangView converts a gang's status to its API type. It does not redact.
 func GangView(g ganginfo.Status) client.Gang {
 	owner := cmp.Or(g.Spec.Owner(), g.Owner)
-	return client.Gang{
+	view := client.Gang{
 		Version:             g.Version,
 		ID:                  string(g.ID),
 		State:               client.State(g.State),
@@ -105,6 +105,8 @@ func GangView(g ganginfo.Status) client.Gang {
 		Dependencies:        g.Dependencies,
 		Description:         descriptionView(g),
 	}
+	view.StatusDescription = ganginfo.StatusDescription(&view)
+	return view
 }
 
 func memberView(m gang.Member) client.Member {

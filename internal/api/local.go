@@ -28,19 +28,38 @@ type localTransport struct {
 	key    string
 }
 
-// RoundTrip implements http.RoundTripper. It buffers the response, and so cannot serve streams.
+// RoundTrip implements http.RoundTripper.
 func (t localTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	r = r.Clone(context.WithValue(r.Context(), localCallerKey{}, t.caller))
-	r.Body = cmp.Or[io.ReadCloser](r.Body, http.NoBody)
-	r.RemoteAddr = "local"
 	r.Header.Set(forwardedHeader, "local")
 	r.Header.Del(client.UserHeader) // the agent's own account is not the submitter
 	if t.key != "" {
 		r.Header.Set("Idempotency-Key", t.key)
 		r.Header.Del(client.NewKeyHeader)
 	}
+	return t.server.serveInProcess(r)
+}
+
+// clientFor returns a client of this agent's own API, with the token of a request. A local route uses it for what only
+// the leader knows. Unlike those of LocalClient, its requests are forwarded, and retried during a failover.
+func (s *Server) clientFor(r *http.Request) *client.Client {
+	c, _ := client.New(client.Config{Token: bearerToken(r), HTTPClient: &http.Client{Transport: forwardingTransport{s}}}) // the default address is valid
+	return c
+}
+
+type forwardingTransport struct{ server *Server }
+
+// RoundTrip implements http.RoundTripper.
+func (t forwardingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	return t.server.serveInProcess(r.Clone(r.Context()))
+}
+
+// serveInProcess serves a client's request, which it modifies. It buffers the response, and so cannot serve streams.
+func (s *Server) serveInProcess(r *http.Request) (*http.Response, error) {
+	r.Body = cmp.Or[io.ReadCloser](r.Body, http.NoBody)
+	r.RemoteAddr = "local"
 	w := &bufferedResponse{header: make(http.Header), status: http.StatusOK}
-	t.server.handler.ServeHTTP(w, r)
+	s.handler.ServeHTTP(w, r)
 	return &http.Response{StatusCode: w.status, Header: w.header, Body: io.NopCloser(&w.Buffer), Request: r}, r.Context().Err()
 }
 

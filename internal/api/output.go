@@ -73,7 +73,7 @@ func (s *Server) getOutputPart(w http.ResponseWriter, r *http.Request) error {
 	a := &gang.Artifact{Key: r.URL.Query().Get("key"), ContentType: "application/octet-stream"}
 	a.SHA256, _, _ = strings.Cut(path.Base(a.Key), ".")
 	return s.sendArtifact(w, r, "output with this key", func(g ganginfo.Status) *gang.Artifact {
-		if !a.IsResultOf(g.ID) && !a.IsPartOf(g.ID) && !a.IsFinalContentOf(g.ID) {
+		if !a.IsOutputOf(g.ID) {
 			return nil
 		}
 		return a

@@ -17,10 +17,15 @@ import (
 // newRouter returns the handler for the route table. It responds with 404 or 405 to all other requests.
 func (s *Server) newRouter() http.Handler {
 	mux := http.NewServeMux()
-	modes := map[rest.Mode]func(rest.Route) http.HandlerFunc{rest.Quick: s.serveQuick, rest.Stream: s.serveStream, rest.Local: s.serveLocal, rest.LeaderIfKnown: s.serveLeaderIfKnown}
+	modes := map[rest.Mode]func(rest.Route) http.HandlerFunc{
+		rest.Quick: s.serveQuick, rest.Stream: s.serveStream, rest.Local: s.serveLocal, rest.LocalStream: s.serveLocalStream, rest.LeaderIfKnown: s.serveLeaderIfKnown,
+	}
 	crossOrigin := map[string]bool{} // keyed by path, so that it also covers the path's OPTIONS route
 	handle := func(pattern string, rt rest.Route) {
 		serve := s.withAccessControl(rt, modes[rt.Mode](rt))
+		if rt.TokenInForm {
+			serve = withFormToken(serve)
+		}
 		if crossOrigin[rt.Path] {
 			serve = s.withCORS(serve)
 		}
@@ -65,8 +70,18 @@ func (s *Server) serveLocal(rt rest.Route) http.HandlerFunc {
 	}
 }
 
-// serveStream serves a long-lived route on the leader, for as long as the caller's token is valid.
+// serveStream serves a long-lived route on the leader.
 func (s *Server) serveStream(rt rest.Route) http.HandlerFunc {
+	return s.withStreamLimits(func(w http.ResponseWriter, r *http.Request) { s.serveOnLeader(w, r, rt.Serve) })
+}
+
+// serveLocalStream serves a long-lived route on the agent that receives the request.
+func (s *Server) serveLocalStream(rt rest.Route) http.HandlerFunc {
+	return s.withStreamLimits(s.serveLocal(rt))
+}
+
+// withStreamLimits limits the streams of each caller, and ends a stream when the caller's token becomes invalid.
+func (s *Server) withStreamLimits(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if caller := rest.InfoOf(r).Caller; s.gate != nil {
 			counter := s.streams
@@ -86,9 +101,9 @@ func (s *Server) serveStream(rt rest.Route) http.HandlerFunc {
 				r = r.WithContext(ctx)
 			}
 		}
-		// The request has no body, and an expired read deadline would end the stream.
+		// Nothing more is read from the request, and an expired read deadline would end the stream.
 		_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
-		s.serveOnLeader(w, r, rt.Serve)
+		next(w, r)
 	}
 }
 

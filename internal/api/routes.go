@@ -165,7 +165,7 @@ func serveWith(h http.Handler) rest.Handler {
 
 // routes returns the table from which both the router and the OpenAPI document are built.
 func (s *Server) routes(metricsHandler, page http.Handler) []rest.Route {
-	table := slices.Concat(s.gangRoutes(), s.checkpointRoutes(), s.outputRoutes(), s.projectRoutes(), s.clusterRoutes(), s.reportRoutes(), s.consoleRoutes(), s.agentRoutes(metricsHandler))
+	table := slices.Concat(s.gangRoutes(), s.checkpointRoutes(), s.outputRoutes(), s.projectRoutes(), s.clusterRoutes(), s.reportRoutes(), s.consoleRoutes(), s.consoleDownloadRoutes(), s.agentRoutes(metricsHandler))
 	if s.arrays != nil {
 		table = append(table, s.arrayRoutes()...)
 	}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api/console"
+	"github.com/gangd/gangd/internal/api/download"
 	"github.com/gangd/gangd/internal/api/rest"
 	"github.com/gangd/gangd/internal/api/videoapi"
 	"github.com/gangd/gangd/internal/auth"
@@ -130,6 +131,7 @@ type Server struct {
 	blobs        Blobs
 	checkpoints  Checkpoints
 	outputs      Outputs
+	downloads    download.Store
 	logs         Logs
 	uploads      Uploads
 	arrays       Arrays
@@ -199,6 +201,8 @@ type Options struct {
 	// Checkpoints serves downloads of checkpoints.
 	Checkpoints Checkpoints
 	Outputs     Outputs
+	// Downloads reads the objects of the console's downloads.
+	Downloads download.Store
 	// Registry takes the server's metrics, and is served under /metrics.
 	Registry Registry
 	Log      hclog.Logger
@@ -250,6 +254,7 @@ func New(o Options) (*Server, error) {
 		history:       o.History,
 		checkpoints:   o.Checkpoints,
 		outputs:       o.Outputs,
+		downloads:     o.Downloads,
 		liveLogs:      o.LiveLogs,
 		execs:         o.Execs,
 		execLimits:    newExecLimits("exec"),

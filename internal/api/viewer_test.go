@@ -94,7 +94,7 @@ func TestViewer_SeesNoQuotedOutput(t *testing.T) {
 			t.Errorf("%s: %s, want the gang without its private content", path, body)
 		}
 	}
-	if _, body := a.call(t, a.acme, "GET", own, ""); strings.Count(body, "private") != 10 {
+	if _, body := a.call(t, a.acme, "GET", own, ""); strings.Count(body, "private") != 11 {
 		t.Errorf("the owner sees %s, want all of its private content", body)
 	}
 }

@@ -78,7 +78,7 @@ var layers = []layer{
 		"store/archive", "store/blob", "store/checkpoint", "store/delivery", "store/lifetime", "store/pieces", "store/ranklog", "store/runfiles", "store/upload",
 		"fleet/weights/cache", "fleet/weights/transfer",
 	}},
-	{name: "api", uses: []string{"model", "queries", "history", "video", "client", "base", "config"}, packages: []string{"api", "api/console", "api/rest", "api/videoapi", "ui"}},
+	{name: "api", uses: []string{"model", "queries", "history", "video", "client", "base", "config"}, packages: []string{"api", "api/console", "api/download", "api/rest", "api/videoapi", "ui"}},
 
 	// I/O loops. The leader reaches the adapters through its own interfaces.
 	{name: "leader", uses: []string{"model", "queries", "client", "scheduler", "timings", "history", "coordinator", "base"}, packages: []string{"coordinator/leader"}},
@@ -116,7 +116,7 @@ var layers = []layer{
 	}, uses: []string{"text", "model", "video", "client", "base", "config", "replay", "api", "simulator", "CLI basics", "CLI terminal", "CLI views"}},
 	{name: "CLI operations", isolated: true, packages: []string{
 		"command/internal/fetch", "command/internal/follow", "command/internal/gangflags", "command/internal/upload",
-	}, uses: []string{"durations", "model", "client", "base", "config", "CLI basics", "CLI terminal", "CLI views", "CLI framework"}},
+	}, uses: []string{"durations", "model", "queries", "client", "base", "config", "CLI basics", "CLI terminal", "CLI views", "CLI framework"}},
 	{name: "CLI gang files", isolated: true, packages: []string{
 		"command/internal/gangfile",
 	}, uses: []string{"model", "client", "config", "jobspec", "CLI basics", "CLI terminal", "CLI program checks", "CLI views", "CLI framework", "CLI operations"}},

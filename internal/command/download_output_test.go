@@ -33,6 +33,14 @@ func (j joinedPieces) Open(ctx context.Context, key string) (io.ReadSeekCloser, 
 	return pieces.Open(ctx, j.store, key)
 }
 
+func (j joinedPieces) OpenVerified(ctx context.Context, a gang.Artifact) (io.ReadSeekCloser, error) {
+	return pieces.OpenVerified(ctx, j.store, a)
+}
+
+func (j joinedPieces) Fetch(ctx context.Context, a gang.Artifact, to io.Writer) error {
+	return pieces.Fetch(ctx, j.store, a, to)
+}
+
 // sizes maps file names to sizes. A negative size stands for a link to "model".
 type sizes = map[string]int64
 

@@ -55,7 +55,7 @@ func newTuningGang(t *testing.T) tuningGang {
 	t.Cleanup(leading.Wait)
 	server, err := api.New(api.Options{
 		Scheduler: scheduler, Models: models, Registry: prometheus.NewRegistry(), Log: hclog.NewNullLogger(),
-		Blobs: joinedPieces{g.store}, Outputs: delivery.Reader{Store: g.store}, Checkpoints: checkpoint.Reader{Store: g.store},
+		Blobs: joinedPieces{g.store}, Downloads: joinedPieces{g.store}, Outputs: delivery.Reader{Store: g.store}, Checkpoints: checkpoint.Reader{Store: g.store},
 	})
 	g.must(err)
 	listener := httptest.NewServer(server.Handler())

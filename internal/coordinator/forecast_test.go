@@ -38,7 +38,7 @@ func (w *world) wantStart(id gang.ID, want time.Duration) {
 	}
 	rows := v.Overview().Gangs
 	row := rows[slices.IndexFunc(rows, func(s ganginfo.Summary) bool { return s.ID == id })]
-	if row.Starts != o.Starts || got > 0 && o.Starts != gang.Millis(w.now.Add(got)) || v.Statuses([]gang.ID{id})[0].Reason != o.Reason {
+	if row.Reason != o.Reason || got > 0 && o.Starts != gang.Millis(w.now.Add(got)) || v.Statuses([]gang.ID{id})[0].Reason != o.Reason {
 		w.t.Errorf("the overview has %+v, which disagrees with the explanation %+v", row, o)
 	}
 }

@@ -15,12 +15,13 @@ func TestOverview_AgreesWithStatuses(t *testing.T) {
 	w.send(msg.CancelRequest{ID: w.submit(simSpec(4, 4)), Reply: 900})
 
 	rows := w.core.View().Overview().Gangs
-	if len(rows) != 4 || rows[1].Starts == 0 || rows[2].Code != client.WaitHeld {
+	if len(rows) != 4 || rows[1].Wait.StartsInMillis == 0 || rows[2].Code != client.WaitHeld {
 		t.Fatalf("rows: %+v", rows)
 	}
 	for _, row := range rows {
 		want := w.core.View().Explain(row.ID)
-		if row.State != want.State || row.Code != want.Code || row.Position != want.Position || row.GPUs != want.Size() || row.Since == 0 {
+		if row.State != want.State || row.Code != want.Code || row.Reason != want.Reason || row.Why != want.Why || row.Attempt != want.Attempt ||
+			row.Position != want.Position || row.GPUs != want.Size() || row.Since == 0 {
 			t.Errorf("row %+v\ndiffers from %+v", row, want)
 		}
 	}

@@ -110,3 +110,8 @@ func limitWarning(warning *string, count *int) {
 
 // UnsavedHint is shown for a gang without a checkpoint. It says where the program's last save may be.
 const UnsavedHint = "a save that was not known to be whole is in its partial output"
+
+// IsOutputOf reports whether an object may be a part of a gang's output.
+func (a *Artifact) IsOutputOf(id ID) bool {
+	return a.IsResultOf(id) || a.IsPartOf(id) || a.IsFinalContentOf(id)
+}

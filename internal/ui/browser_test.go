@@ -54,9 +54,15 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// openPage loads the page in a new tab, and returns a function that runs actions on it. The test fails at the first
-// failed action, or at cleanup if the page reported errors.
+// openPage loads the video page in a new tab.
 func openPage(t *testing.T, s *fakeServer) func(...uitest.Action) {
+	t.Helper()
+	return openTab(t, s.URL+"/ui/")
+}
+
+// openTab loads a URL in a new tab, and returns a function that runs actions on it. The test fails at the first failed
+// action, or at cleanup if the page reported errors.
+func openTab(t *testing.T, url string) func(...uitest.Action) {
 	t.Helper()
 	tab, closeTab := chromedp.NewContext(browser)
 	tab, cancel := context.WithTimeout(tab, 45*time.Second)
@@ -76,7 +82,7 @@ func openPage(t *testing.T, s *fakeServer) func(...uitest.Action) {
 			t.Fatal(err)
 		}
 	}
-	do(uitest.On(uitest.Desktop), chromedp.Navigate(s.URL+"/ui/"))
+	do(uitest.On(uitest.Desktop), chromedp.Navigate(url))
 	return do
 }
 

@@ -7,9 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -77,8 +74,9 @@ func consoleResponses() map[string]any {
 		"/v1/console/gangs?search=" + queuedGang: json.RawMessage(`{"gangs": [{"id": "` + queuedGang + `", "state": "queued", "gpus": 8}], "page": 1, "page_size": 50, "total": 1}`),
 		"/v1/usage/gpu":                          client.GPUUsage{Rows: []client.GPUUsageRow{}},
 		"/v1/gangs/gang-76/explain": client.Explanation{Gang: client.Gang{
-			ID: "gang-76", State: client.Failed, Tenant: "film", PartialAttempts: []int{2, 1}, OutputWarning: "attempt 3 used a node with an older driver",
+			ID: "gang-76", State: client.Failed, Tenant: "film", Attempts: []client.Attempt{{N: 2}}, OutputWarning: "attempt 3 used a node with an older driver",
 		}},
+		"/v1/gangs/gang-76/output": client.OutputListing{Attempts: []int{2, 1}},
 		"/v1/pools": client.Pools{HourlyCost: 1179.6, MaxHourlyCost: 2000, Pools: []client.PoolStatus{
 			{Name: "h100", GPU: "H100-80GB", GPUsPerNode: 8, Spot: true, Max: 20, Ready: 10, Pending: 2, Wanted: 12, HourlyCost: 1179.6, Reason: "2 gangs are queued"},
 		}},
@@ -101,25 +99,7 @@ func consoleResponses() map[string]any {
 
 // This test covers the states that the end-to-end test's small, healthy cluster does not reach.
 func TestConsole_ShowsRareClusterStates(t *testing.T) {
-	var failWith atomic.Int32
-	responses := consoleResponses()
-	pages := ConsoleHandler()
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		response, isAPI := responses[r.URL.RequestURI()]
-		if !isAPI {
-			response, isAPI = responses[r.URL.Path]
-		}
-		if !isAPI {
-			pages.ServeHTTP(w, r)
-			return
-		}
-		if status := failWith.Load(); status != 0 {
-			w.WriteHeader(int(status))
-			response = client.ErrorBody{Error: client.ErrorDetail{Message: "no leader is known"}}
-		}
-		_ = json.NewEncoder(w).Encode(response) // the page may have disconnected
-	}))
-	defer server.Close()
+	server := newFakeConsole(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	tab, closeBrowser := uitest.Browser(ctx)
@@ -128,8 +108,8 @@ func TestConsole_ShowsRareClusterStates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	step := func(name string, status int32, actions ...uitest.Action) {
-		failWith.Store(status)
+	step := func(name string, status int, actions ...uitest.Action) {
+		server.failWith(status)
 		if err := errors.Join(chromedp.Do(tab, chromedp.Steps(actions...), uitest.Shot(screenshotDir("console"), name)), pageErrors.Err()); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
@@ -145,7 +125,7 @@ func TestConsole_ShowsRareClusterStates(t *testing.T) {
 	step("refocus", 0, uitest.Until(`["focus", "blur", "focus"].every((type) => document.querySelector("canvas").dispatchEvent(new Event(type)))`),
 		uitest.Shows(".tooltip", "node-76"))
 	step("click", 0, uitest.ClickAt(".cursor"), uitest.Until(`location.pathname.endsWith("/gangs/gang-76")`))
-	step("partial-output", 0, uitest.Shows("main", "gangd download -attempt 2 gang-76 PATH"), uitest.Shows(".notice", "older driver"))
+	step("partial-output", 0, uitest.Shows("[data-key='Attempt 2']", "Download"), uitest.Shows(".notice", "older driver"))
 	step("paging", 0, uitest.Click("nav", "Nodes"), uitest.Click("main", "Next"), uitest.Shows("tbody tr:first-child", "node-50"))
 	step("node-parking", 0, uitest.Click("tbody", "node-50"), uitest.Shows("[data-key=Parking]", "128 GiB of 512 GiB"), uitest.Shows("[data-key=Parking]", "mochi loading"))
 	step("organizations", 0, uitest.Click("nav", "Shares"), uitest.Shows("[data-key=Organizations]", "320"), uitest.Shows("[data-key=film]", "studio"))

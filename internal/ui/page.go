@@ -34,8 +34,7 @@ var contentTypes = map[string]string{
 // strings into markup, and no other page can frame it.
 const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; media-src 'self' blob:; " +
 	"img-src 'self' blob:; " + // blob: is for the image that a user has chosen, or a gang's result
-	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; " +
-	"require-trusted-types-for 'script'; trusted-types 'none'"
+	"base-uri 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'; "
 
 type file struct {
 	content           []byte
@@ -55,7 +54,7 @@ func Handler() http.Handler {
 	files := loadFiles()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
-		h.Set("Content-Security-Policy", contentSecurityPolicy)
+		h.Set("Content-Security-Policy", contentSecurityPolicy+"form-action 'none'")
 		h.Set("X-Frame-Options", "DENY")
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Referrer-Policy", "no-referrer")
@@ -68,6 +67,10 @@ func Handler() http.Handler {
 		f, ok := files[r.URL.Path]
 		if strings.HasPrefix(r.URL.Path+"/", consolePath+"/") {
 			f, ok = files[consolePath]
+			// The console starts a download by posting a form to a frame. Under no-referrer, the form's Origin would be
+			// null, which an agent without authentication refuses.
+			h.Set("Content-Security-Policy", contentSecurityPolicy+"form-action 'self'; frame-src 'self'")
+			h.Set("Referrer-Policy", "same-origin")
 		}
 		if !ok {
 			http.Error(w, "not found; the web UI is at "+prefix, http.StatusNotFound)

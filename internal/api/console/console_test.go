@@ -113,9 +113,9 @@ func TestMap_ClassifiesGPUsAndHidesOtherTenants(t *testing.T) {
 
 func TestGangs_AreFilteredAndPagedInQueueOrder(t *testing.T) {
 	gangs := []ganginfo.Summary{
-		{ID: "done", Tenant: "acme", State: gang.Failed},
-		{ID: "retry", Tenant: "acme", State: gang.Queued, Code: client.WaitBackoff},
-		{ID: "busy", Tenant: "other", State: gang.Running, Tier: "batch", Model: "wan"},
+		{ID: "done", Tenant: "acme", State: gang.Failed, Spec: &gang.Spec{Labels: map[string]string{"Sweep": "LR"}}},
+		{ID: "retry", Tenant: "acme", State: gang.Queued, Code: client.WaitBackoff, Interrupted: 2},
+		{ID: "busy", Tenant: "other", State: gang.Running, Tier: "batch", Model: "Wan", Interrupted: 1},
 	}
 	for position := 2 * PageSize; position > 0; position-- {
 		gangs = append(gangs, ganginfo.Summary{ID: gang.ID(fmt.Sprint("q", position)), Tenant: "acme", State: gang.Queued, Position: position})
@@ -134,6 +134,11 @@ func TestGangs_AreFilteredAndPagedInQueueOrder(t *testing.T) {
 		{Filter{Code: client.WaitBackoff}, "retry", 1, 1},
 		{Filter{Search: "wa"}, "busy", 1, 1},
 		{Filter{Search: "failed"}, "done", 1, 1},
+		{Filter{Search: "BUSY"}, "busy", 1, 1},
+		{Filter{Search: "Failed"}, "done", 1, 1},
+		{Filter{Search: "sweep=lr"}, "done", 1, 1},
+		{Filter{Phase: Restarted}, "retry", 1, 2},
+		{Filter{Phase: Restarted, Tenant: "other"}, "busy", 1, 1},
 	} {
 		if got, page, total := s.Gangs("", c.filter); got[0].ID != c.first || page != c.page || total != c.total {
 			t.Errorf("%+v: page %d starts with %s, of %d gangs", c, page, got[0].ID, total)

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gangd/gangd/gangd/client"
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
@@ -21,6 +22,8 @@ const (
 	Placed
 	Pending
 	Finished
+	// Restarted selects gangs of any phase that were preempted or restarted, the latest first. It is only for filters.
+	Restarted
 )
 
 func phaseOf(g *ganginfo.Summary) Phase {
@@ -53,23 +56,44 @@ type Filter struct {
 	Phase        Phase
 	Tenant, Tier string
 	Code         client.WaitCode
-	// Search matches a state, or a part of the ID, template or model.
+	// Search matches a state, or a part of the ID, template, model or a label as KEY=VALUE. It ignores letter case.
 	Search string
 	// Page counts from 1. A page beyond the end selects the last.
 	Page int
 }
 
+// matches requires a Search in lower case.
 func (f Filter) matches(g *ganginfo.Summary) bool {
-	return (f.Phase == AnyPhase || phaseOf(g) == f.Phase) && isVisible(g, f.Tenant) &&
+	return (f.Phase == AnyPhase || f.Phase == Restarted || phaseOf(g) == f.Phase) && isVisible(g, f.Tenant) &&
 		(f.Tier == "" || g.Tier == f.Tier) && (f.Code == "" || g.Code == f.Code) &&
-		(strings.Contains(string(g.ID), f.Search) || strings.Contains(g.Template, f.Search) ||
-			strings.Contains(g.Model, f.Search) || string(g.State) == f.Search)
+		(f.Search == "" || matchesSearch(g, f.Search))
+}
+
+func matchesSearch(g *ganginfo.Summary, search string) bool {
+	contains := func(text string) bool { return strings.Contains(strings.ToLower(text), search) }
+	if string(g.State) == search || g.Held && search == "held" || contains(string(g.ID)) || contains(g.Template) || contains(g.Model) {
+		return true
+	}
+	if g.Spec == nil {
+		return false
+	}
+	for key, value := range g.Spec.Labels {
+		if contains(key + "=" + value) {
+			return true
+		}
+	}
+	return false
 }
 
 // Gangs returns a page of the matching gangs, its number, and the number of matches.
 func (s *Snapshot) Gangs(tenant string, f Filter) (gangs []*ganginfo.Summary, page, total int) {
+	f.Search = strings.ToLower(f.Search)
+	candidates := s.gangs
+	if f.Phase == Restarted {
+		candidates = s.restarted
+	}
 	page = 1
-	for _, g := range s.gangs {
+	for _, g := range candidates {
 		if !isVisible(g, tenant) || !f.matches(g) {
 			continue
 		}
@@ -85,11 +109,17 @@ func (s *Snapshot) Gangs(tenant string, f Filter) (gangs []*ganginfo.Summary, pa
 	return gangs, page, total
 }
 
+// IsHidden reports whether a tenant may not learn of a gang. An unknown gang counts as another tenant's.
+func (s *Snapshot) IsHidden(id gang.ID, tenant string) bool {
+	return tenant != "" && s.owners()[id] != tenant
+}
+
 // GangCounts counts the gangs that are not archived.
 type GangCounts struct {
 	Placed      int            `json:"placed"`
 	Pending     int            `json:"pending"`
 	Finished    int            `json:"finished"`
+	Restarted   int            `json:"restarted" jsonschema:"Gangs of any phase that were preempted or restarted"`
 	PendingGPUs int            `json:"pending_gpus"`
 	Oldest      int64          `json:"oldest_ms,omitempty" jsonschema:"When the oldest pending gang that is neither held nor blocked was queued, in Unix milliseconds"`
 	Reasons     map[string]int `json:"reasons" jsonschema:"Pending gangs by wait code"`
@@ -108,6 +138,9 @@ func (s *Snapshot) count(tenant string) GangCounts {
 	for _, g := range s.gangs {
 		if !isVisible(g, tenant) {
 			continue
+		}
+		if g.Interrupted != 0 {
+			c.Restarted++
 		}
 		switch phaseOf(g) {
 		case Placed:

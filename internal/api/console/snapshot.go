@@ -5,6 +5,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -33,6 +34,7 @@ type Snapshot struct {
 
 	nodes       []client.NodeStatus
 	gangs       []*ganginfo.Summary // sorted by tableOrder
+	restarted   []*ganginfo.Summary // the latest interruption first
 	placed      map[gang.ID]*ganginfo.Summary
 	warmModels  map[gang.LaneID]string
 	quarantined map[string]bool
@@ -40,6 +42,7 @@ type Snapshot struct {
 	// The views of the whole cluster are computed once, on first use.
 	fullCounts func() GangCounts
 	fullMap    func() (Document, error)
+	owners     func() map[gang.ID]string
 }
 
 // takeSnapshot builds a snapshot. It reads each part with a separate request to the leader's loop, so that
@@ -97,7 +100,11 @@ func (s *Snapshot) buildIndexes(overview ganginfo.Overview) {
 		if phaseOf(g) != Pending { // a finished gang's lanes may still be closing
 			s.placed[g.ID] = g
 		}
+		if g.Interrupted != 0 {
+			s.restarted = append(s.restarted, g)
+		}
 	}
+	slices.SortStableFunc(s.restarted, func(a, b *ganginfo.Summary) int { return cmp.Compare(b.Interrupted, a.Interrupted) })
 	slices.SortFunc(s.gangs, tableOrder)
 	s.warmModels = overview.WarmModels
 	s.quarantined = make(map[string]bool)
@@ -106,6 +113,15 @@ func (s *Snapshot) buildIndexes(overview ganginfo.Overview) {
 	}
 	s.fullCounts = sync.OnceValue(func() GangCounts { return s.count("") })
 	s.fullMap = sync.OnceValues(func() (Document, error) { return encode(s.gpuMap("")) })
+	s.owners = sync.OnceValue(s.indexOwners)
+}
+
+func (s *Snapshot) indexOwners() map[gang.ID]string {
+	owners := make(map[gang.ID]string, len(s.gangs))
+	for _, g := range s.gangs {
+		owners[g.ID] = g.Tenant
+	}
+	return owners
 }
 
 // Node finds a node by ID, or else by name.

@@ -18,6 +18,8 @@ const (
 	Stream
 	// Local routes are served by the agent that receives the request.
 	Local
+	// LocalStream routes are served by the agent that receives the request, for as long as the caller's token is valid.
+	LocalStream
 	// LeaderIfKnown routes are served by the leader, or locally if none is known.
 	LeaderIfKnown
 )
@@ -30,6 +32,8 @@ type Route struct {
 	Mode         Mode
 	// CrossOrigin opens the path to the web origins that the videos block lists.
 	CrossOrigin bool
+	// TokenInForm also accepts the token as the field "token" of a posted form, which cannot set a header.
+	TokenInForm bool
 
 	// ID is the OpenAPI operationId, after which generated clients name their methods.
 	ID, Summary string

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/gang/ganginfo"
@@ -124,9 +125,8 @@ func (v *Reader) Overview() ganginfo.Overview {
 	all := v.src.Gangs.All()
 	out := ganginfo.Overview{Gangs: make([]ganginfo.Summary, len(all)), WarmModels: make(map[gang.LaneID]string)}
 	explainer := v.src.Engine.Explainer(v.Now())
-	scratch := new(ganginfo.WaitReason)
 	for i, g := range all {
-		out.Gangs[i] = v.summarize(g, explainer, scratch)
+		out.Gangs[i] = v.summarize(g, explainer)
 	}
 	for _, l := range v.src.Lanes.All() {
 		if l.Gang() == "" {
@@ -136,33 +136,48 @@ func (v *Reader) Overview() ganginfo.Overview {
 	return out
 }
 
-func (v *Reader) summarize(g *gangs.Gang, explainer *scheduler.Explainer, scratch *ganginfo.WaitReason) ganginfo.Summary {
-	s := ganginfo.Summary{ID: g.ID(), State: g.State(), Tenant: g.Tenant(), Tier: g.Tier(), Template: g.Template(), GPUs: g.Size(), Held: g.Held(), Blocked: g.Blocked()}
+func (v *Reader) summarize(g *gangs.Gang, explainer *scheduler.Explainer) ganginfo.Summary {
+	s := ganginfo.Summary{
+		ID: g.ID(), State: g.State(), Tenant: g.Tenant(), Tier: g.Tier(), Template: g.Template(), GPUs: g.Size(), Held: g.Held(), Blocked: g.Blocked(),
+		Spec: g.Spec(), Attempt: g.Attempt(), Why: g.Why(), Interrupted: v.interruptedAt(g),
+	}
 	if g.Spec() != nil {
 		s.Model = gang.ModelName(g.Spec().Model)
 	}
-	switch {
-	case g.State().Terminal():
+	if g.State().Terminal() {
 		s.Since = g.Times().Ended
-		s.Why = g.Why()
 		s.Utilization = g.Utilization()
-	case g.State().Placed():
+		return s
+	}
+	status := v.Describe(g, false, explainer)
+	s.Position = status.Position
+	s.Code = status.Code
+	s.Reason = status.Reason
+	s.Wait = status.Wait
+	s.Telemetry = status.Telemetry
+	s.IdleMillis = status.IdleMillis
+	s.IdleWarning = status.IdleWarning
+	s.Since = cmp.Or(g.Times().Queued, g.Accepted())
+	if g.State().Placed() {
 		s.Since = g.Times().Decided
 		s.Step = g.Progress().Step
 		s.Steps = g.Progress().Steps
-		if v.src.Gangs.ActiveOfRun(g.Run()) != nil {
-			s.Telemetry = g.Telemetry(v.Now())
-			s.IdleMillis = g.DisplayedIdle(v.Now()).Milliseconds()
-		}
-	default:
-		status := v.describeInto(g, false, explainer, scratch)
-		s.Since = cmp.Or(g.Times().Queued, g.Accepted())
-		s.Position = status.Position
-		if wait := status.Wait; wait != nil {
-			s.Code = wait.Code
-			s.Detail = wait.Detail
-			s.Starts, _ = v.expectedTimes(g, wait)
-		}
 	}
 	return s
+}
+
+// interruptedAt returns when the stop that g.Why describes happened, or 0 unless another attempt follows that stop.
+func (v *Reader) interruptedAt(g *gangs.Gang) int64 {
+	if g.Restarting() {
+		return gang.Millis(v.Now())
+	}
+	if g.Why() == "" || !ganginfo.IsRetrying(client.State(g.State())) {
+		return 0
+	}
+	for _, a := range slices.Backward(g.Attempts()) {
+		if a.Why != "" {
+			return a.Ended
+		}
+	}
+	return 0
 }

@@ -64,7 +64,7 @@ func (c Contents) MemoryBytes() (total int) {
 	return total
 }
 
-// ErrTooManyEntries means that the contents of a part exceed the limit of ReadContents.
+// ErrTooManyEntries means that the names of an output do not fit in the memory that is allowed for them.
 var ErrTooManyEntries = errors.New("too many entries")
 
 // ContentsKey identifies the contents of a part. The object's key is not enough, because single files with the same

@@ -9,8 +9,8 @@ import (
 	"github.com/gangd/gangd/internal/gang"
 )
 
-// destination is a directory into which parts are merged: one on disk, or an Index. C is the type of a file's content.
-// Names never pass through a link.
+// destination is a directory into which parts are merged: one on disk, an Index or an Archive. C is the type of a
+// file's content. Names never pass through a link.
 type destination[C any] interface {
 	exists(name string) bool
 	// blocksFolder reports whether name exists, and is not a folder.

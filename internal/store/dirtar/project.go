@@ -47,7 +47,7 @@ func (p *Project) Unpack(fetch func(io.Writer) error) error {
 	defer p.last.close()
 	compressed := startStage(fetch)
 	plain := startStage(func(w io.Writer) error { return decompress(w, compressed) })
-	err := p.read(plain)
+	err := p.forEachEntry(plain, p.create)
 	plain.stop()
 	if _, fetchErr := io.Copy(io.Discard, compressed); fetchErr != nil {
 		return fetchErr
@@ -82,7 +82,11 @@ func (p *Project) skips(name string) bool {
 	return name != "." && (p.Skip[name] || p.skips(path.Dir(name)))
 }
 
-func (p *Project) read(plain io.Reader) error {
+// entryHandler receives an entry of a project, with its clean name.
+type entryHandler func(content io.Reader, header *tar.Header, name string) error
+
+// forEachEntry calls handle for each entry that is not skipped, and enforces the limits on files and bytes.
+func (p *Project) forEachEntry(plain io.Reader, handle entryHandler) error {
 	limited := &io.LimitedReader{R: plain, N: 2 * gang.MaxProjectBytes} // also limits headers that create no entry
 	for archive := tar.NewReader(limited); ; {
 		header, err := archive.Next()
@@ -91,7 +95,7 @@ func (p *Project) read(plain io.Reader) error {
 		} else if err != nil {
 			return err
 		}
-		if err := p.extractEntry(archive, header); err != nil {
+		if err := p.handleEntry(archive, header, handle); err != nil {
 			return fmt.Errorf("%.200q: %w", header.Name, err)
 		}
 	}
@@ -112,7 +116,7 @@ func (paddingChecker) Write(data []byte) (int, error) {
 	return len(data), nil
 }
 
-func (p *Project) extractEntry(content io.Reader, header *tar.Header) error {
+func (p *Project) handleEntry(content io.Reader, header *tar.Header, handle entryHandler) error {
 	name := path.Clean(header.Name)
 	switch {
 	case header.Typeflag == tar.TypeXGlobalHeader: // git archive writes such a header
@@ -122,16 +126,19 @@ func (p *Project) extractEntry(content io.Reader, header *tar.Header) error {
 	case p.skips(name):
 		return nil
 	case header.Typeflag == tar.TypeDir:
-		return p.mkdirAll(name)
+		return handle(content, header, name)
 	case p.files == gang.MaxProjectFiles || header.Size > gang.MaxProjectBytes-p.bytes:
 		return fmt.Errorf("the limit is %d files and %d MiB: put data on a host volume, and packages in an image", gang.MaxProjectFiles, gang.MaxProjectBytes>>20)
 	}
 	p.files++
 	p.bytes += max(header.Size, 0)
-	return p.create(content, header, name)
+	return handle(content, header, name)
 }
 
 func (p *Project) create(content io.Reader, header *tar.Header, name string) error {
+	if header.Typeflag == tar.TypeDir {
+		return p.mkdirAll(name)
+	}
 	if dir := path.Dir(name); dir != p.lastDir {
 		if err := p.mkdirAll(dir); err != nil {
 			return err

@@ -127,7 +127,7 @@ func createEntry(content io.Reader, header *tar.Header, dir *os.Root, name strin
 	if header.Typeflag != tar.TypeReg {
 		return errEntryType
 	}
-	f, err := dir.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600|fs.FileMode(header.Mode)&0o155)
+	f, err := dir.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, filePermissions(header))
 	if err != nil {
 		return err
 	}
@@ -136,3 +136,6 @@ func createEntry(content io.Reader, header *tar.Header, dir *os.Root, name strin
 	_, err = io.CopyBuffer(struct{ io.Writer }{f}, content, buffer[:]) // hide the file's ReadFrom method, which would ignore the buffer
 	return errors.Join(err, f.Close())
 }
+
+// filePermissions returns the mode of an unpacked file. Its owner can always read and write it, and nobody else can write it.
+func filePermissions(header *tar.Header) fs.FileMode { return 0o600 | fs.FileMode(header.Mode)&0o155 }

@@ -99,7 +99,7 @@ func (r Reader) readAllContents(ctx context.Context, id gang.ID, parts []gang.Ou
 
 func (r Reader) readContents(ctx context.Context, id gang.ID, part gang.OutputPart, prefix string, limit int) (dirtar.Contents, error) {
 	a := part.Artifact()
-	if !a.IsResultOf(id) && !a.IsPartOf(id) && !a.IsFinalContentOf(id) {
+	if !a.IsOutputOf(id) {
 		return nil, gang.Refuse("the output of %s lists %s, which does not belong to it", id, a.Key)
 	}
 	if part.File != "" {

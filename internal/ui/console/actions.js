@@ -1,9 +1,8 @@
 // The buttons that change the cluster. Each is absent for roles that may not use it.
 
 import { gangPath, messageOf, send } from "./api.js";
-import { field, openDialog, toast } from "./dialog.js";
+import { field, openDialog, report } from "./dialog.js";
 import { h } from "./dom.js";
-import { refresh } from "./location.js";
 import { button, code } from "./widgets.js";
 
 /** @param {{state: string}} gang */
@@ -13,7 +12,7 @@ export const isPending = (gang) => ["queued", "reserved"].includes(gang.state);
 export const isFinished = (gang) => ["succeeded", "failed", "cancelled"].includes(gang.state);
 
 /** @param {string} path @param {string} done */
-const post = (path, done) => send("POST", path).then(() => toast(done), (error) => toast(messageOf(error), "bad")).then(refresh);
+const post = (path, done) => send("POST", path).then(() => report(done), (error) => report(messageOf(error), "bad"));
 
 /** @param {"gang" | "array"} kind @param {string} id @param {string} path */
 const cancelButton = (kind, id, path) => button("Cancel", () =>

@@ -5,16 +5,29 @@ import { button } from "./widgets.js";
 
 const toastMillis = 6000;
 
+/** A request can end after a sign-out. Its outcome must then neither show nor reset the sign-in form. */
+const signedOut = () => Boolean(document.getElementById("secret"));
+
 /** @param {string} text @param {string} [tone] */
 export function toast(text, tone) {
+  if (signedOut()) return;
   const message = h("p", { class: tone }, text);
   byId("toast").replaceChildren(message);
   setTimeout(() => message.remove(), toastMillis);
 }
 
-/** Removes all dialogs and toasts, which may describe what a token saw. */
+/** Shows the outcome of an action, and then its effect. @param {string} text @param {string} [tone] */
+export function report(text, tone) {
+  toast(text, tone);
+  if (!signedOut()) refresh();
+}
+
+export const closeDialogs = () => document.querySelectorAll("dialog").forEach((dialog) => dialog.remove());
+
+/** Removes all dialogs, toasts and frames of downloads, which may describe what a token saw. */
 export function closeOverlays() {
-  document.querySelectorAll("dialog").forEach((dialog) => dialog.remove());
+  closeDialogs();
+  document.querySelectorAll("iframe").forEach((frame) => frame.remove());
   byId("toast").replaceChildren();
 }
 
@@ -39,11 +52,11 @@ export function openDialog(title, body, action) {
     try {
       await action.run();
       dialog.close();
-      toast(action.done);
-      refresh();
+      report(action.done);
     } catch (failure) {
       error.textContent = messageOf(failure);
       confirm.disabled = false;
+      if (!signedOut()) refresh(); // which leads to the sign-in form if the token was revoked
     }
   };
   dialog.append(form);

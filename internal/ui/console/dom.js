@@ -2,17 +2,24 @@
 
 const handlers = ["onclick", "onchange", "oninput", "onsubmit"];
 
+// Programs color their output, move the cursor and set titles with these. Reasons and warnings quote such output too.
+// eslint-disable-next-line no-control-regex
+const terminalCodes = /\x1b(\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]*(\x07|\x1b\\)|[ -/]*[0-~])|[\0-\x08\x0b-\x1f\x7f]/g;
+
+/** @param {string} text */
+const withoutTerminalCodes = (text) => text.replace(terminalCodes, "");
+
 /** @param {Child} child @returns {Node[]} */
 function nodesOf(child) {
   if (Array.isArray(child)) return child.flatMap(nodesOf);
   if (child === false || child === null || child === undefined || child === "") return [];
-  return [child instanceof Node ? child : new Text(String(child))];
+  return [child instanceof Node ? child : new Text(withoutTerminalCodes(String(child)))];
 }
 
 /** @param {HTMLElement} element @param {string} name @param {string} value */
 function setAttribute(element, name, value) {
   if (name === "style") element.style.cssText = value; // the Content Security Policy forbids the attribute
-  else element.setAttribute(name, value);
+  else element.setAttribute(name, name === "title" ? withoutTerminalCodes(value) : value);
 }
 
 /**

@@ -38,3 +38,18 @@ export function bytes(n) {
   const power = Math.min(4, Math.floor(Math.log2(Math.max(1, n)) / 10));
   return `${number(n / 1024 ** power)} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
 }
+
+/** @param {string} word */
+const shellQuote = (word) => (/^[\w@%+:,./-][\w@%+:,./=-]*$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
+
+/** @param {{command?: string, args?: string[]}} program */
+export const commandLine = ({ command, args = [] }) => (command ? [command, ...args] : args).map(shellQuote).join(" ");
+
+/** @param {Record<string, string>} [labels] */
+export const labelText = (labels = {}) => Object.entries(labels).map(([key, value]) => `${key}=${value}`).join(", ");
+
+/** The user, and the name of the token. @param {{user?: string, submitter?: string}} gang */
+export const submitterText = ({ user, submitter }) => (user && submitter ? `${user} (${submitter})` : user ?? submitter ?? "");
+
+/** Reports whether any of the texts contains a search, in any letter case. @param {string} search @param {(string | undefined)[]} texts */
+export const matches = (search, ...texts) => texts.some((text) => text?.toLowerCase().includes(search.trim().toLowerCase()));

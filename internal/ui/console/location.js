@@ -16,6 +16,12 @@ export function navigate(url) {
   scrollTo(0, 0);
 }
 
+/** Is like navigate, but the Back button skips the current address. @param {string} url */
+export function redirect(url) {
+  history.replaceState(null, "", url);
+  dispatchEvent(new PopStateEvent("popstate"));
+}
+
 /** Updates the current page at once. */
 export const refresh = () => dispatchEvent(new Event("refresh"));
 

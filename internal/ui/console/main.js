@@ -3,7 +3,7 @@
 import { watchAgent } from "../heartbeat.js";
 import { token } from "../token.js";
 import { APIError, get, messageOf } from "./api.js";
-import { closeOverlays } from "./dialog.js";
+import { closeDialogs, closeOverlays } from "./dialog.js";
 import { byId, render } from "./dom.js";
 import { clock } from "./format.js";
 import { handleKey } from "./keyboard.js";
@@ -110,6 +110,7 @@ addEventListener("signout", () => signOut(""));
 addEventListener("visibilitychange", () => document.hidden || byId("secret") || poll());
 addEventListener("keydown", (event) => summary && handleKey(event, summary));
 addEventListener("popstate", () => {
+  closeDialogs();
   closePage();
   poll();
 });

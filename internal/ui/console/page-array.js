@@ -1,8 +1,10 @@
-import { arrayActions } from "./actions.js";
+import { arrayActions, isFinished } from "./actions.js";
 import { get } from "./api.js";
 import { h, render } from "./dom.js";
+import { downloadButton } from "./download.js";
 import { number } from "./format.js";
-import { badge, card, facts, gangBadge, gangLink, heading, paged, progress, table } from "./widgets.js";
+import { progressCell, stateCell } from "./gang-cells.js";
+import { badge, card, facts, gangLink, heading, paged, progress, table } from "./widgets.js";
 
 /** @param {string} id @returns {Page} */
 export function arrayPage(id) {
@@ -20,10 +22,20 @@ export function arrayPage(id) {
         }),
         card("Elements", paged(array.gangs, (gangs) => table(gangs, (g) => g.id, [
           ["Index", (g) => g.array?.index, "number"],
-          ["Gang", (g) => gangLink(g.id)],
-          ["State", gangBadge],
-          ["Progress or reason", (g) => (g.progress?.steps ? progress(g.progress.step, g.progress.steps) : g.reason ?? g.why), "wide"],
-        ]))));
+          ["Gang", (g) => gangLink(g.id), "name"],
+          ["State", stateCell],
+          ["Progress or reason", (g) => progressCell(g.progress, g.status_description), "wide"],
+        ])), summary.role !== "viewer" && downloads(array)));
     },
   };
+}
+
+/** @param {API.GangArray} array */
+function downloads({ id, gangs, size }) {
+  const path = `/v1/console/arrays/${encodeURIComponent(id)}/download`;
+  const finished = gangs.filter(isFinished);
+  return [
+    finished.some((g) => g.attempt) && downloadButton(finished.length === size ? "Download output" : `Download output of ${number(finished.length)} finished`, path),
+    gangs.some((g) => g.saved || g.final_checkpoint) && downloadButton("Download checkpoints", path, { files: "checkpoint" }),
+  ];
 }

@@ -1,12 +1,13 @@
-import { gangActions, isPending } from "./actions.js";
+import { gangActions } from "./actions.js";
 import { get } from "./api.js";
 import { h, render } from "./dom.js";
-import { count, duration, number, words } from "./format.js";
+import { count, duration, number, submitterText, words } from "./format.js";
+import { nameCell, progressCell, stateCell, tenantCell } from "./gang-cells.js";
 import { parameters } from "./location.js";
 import { historyReader, historyTable } from "./page-history.js";
 import { meanUtilization, readings } from "./telemetry.js";
 import { isVideoID, toGangID } from "./video-id.js";
-import { choice, code, empty, gangBadge, gangLink, heading, link, menu, muted, pager, progress, relative, searchBox, table, tabs } from "./widgets.js";
+import { choice, code, empty, gangLink, heading, link, menu, muted, pager, relative, searchBox, table, tabs } from "./widgets.js";
 
 /** @returns {Page} */
 export function gangsPage() {
@@ -15,7 +16,7 @@ export function gangsPage() {
   return {
     element,
     async update(summary, signal) {
-      const phase = choice("phase", ["", "pending", "placed", "finished", "history"]);
+      const phase = choice("phase", ["", "pending", "placed", "finished", "restarted", "history"]);
       if (phase === "history") {
         const history = await readHistory(signal);
         render(element, heading("Gangs"), h("section", { class: "card" }, filters(summary, phase), (!history.gangs.length && videoLink()) || historyTable(history, summary)));
@@ -35,10 +36,11 @@ function filters({ gangs, shares, tenant }, phase) {
   const counted = (label, n) => [label, " ", muted(number(n))];
   return h("header", {},
     tabs("phase", {
-      "": "All", pending: counted("Queued", gangs.pending), placed: counted("Running", gangs.placed), finished: counted("Finished", gangs.finished), history: "History",
+      "": "All", pending: counted("Queued", gangs.pending), placed: counted("Running", gangs.placed), finished: counted("Finished", gangs.finished),
+      restarted: counted("Restarted", gangs.restarted), history: "History",
     }),
     h("div", { class: "row" },
-      searchBox(phase === "history" ? "Start of the ID, or label=value" : "ID, model, template or state"),
+      searchBox(phase === "history" ? "Start of the ID, or label=value" : "ID, model, state or label=value"),
       !tenant && menu("tenant", "All tenants", shares.tenants.map((t) => t.name)),
       menu("tier", "All tiers", shares.tiers.map((t) => t.name)),
       phase !== "history" && menu("code", "All reasons", Object.keys(gangs.reasons), words)));
@@ -46,31 +48,30 @@ function filters({ gangs, shares, tenant }, phase) {
 
 /** @param {API.GangRow[]} gangs @param {string} phase @param {API.Summary} summary */
 function gangTable(gangs, phase, summary) {
-  const queue = phase === "" || phase === "pending";
   return table(gangs, (g) => g.id, [
-    queue && ["#", (g) => g.position && muted(number(g.position)), "number"],
-    ["Gang", (g) => gangLink(g.id)],
-    ["State", gangBadge],
-    !summary.tenant && ["Tenant", (g) => g.tenant],
+    gangs.some((g) => g.position) && ["#", (g) => g.position && muted(number(g.position)), "number"],
+    ["Gang", (g) => nameCell(gangLink(g.id), g), "name"],
+    ["State", stateCell],
+    [summary.tenant ? "Submitter" : "Tenant", (g) => (summary.tenant ? h("div", {}, submitterText(g)) : tenantCell(g)), "owner"],
     ["Tier", (g) => g.tier],
-    !queue && ["Model", (g) => g.model],
-    ["GPUs", (g) => number(g.gpus), "number"],
-    phase !== "pending" && ["Utilization", utilization, "number"],
+    (phase === "placed" || phase === "finished") && ["Model", (g) => g.model && h("div", {}, g.model), "owner"],
+    ["GPUs", (g) => [number(g.gpus), utilization(g)], "number"],
     ["Since", (g) => g.since_ms > 0 && relative(g.since_ms, summary.now_ms), "time"],
-    queue && ["Expected start", (g) => (g.starts_ms ? relative(g.starts_ms, summary.now_ms) : isPending(g) && h("span", { class: "muted", title: "No forecast" }, "–")), "time"],
-    ["Progress or reason", (g) => (g.steps ? progress(g.step ?? 0, g.steps) : g.reason), "wide"],
+    ["Progress or reason", (g) => progressCell(g, g.reason, g.last_attempt), "wide"],
     ["", (g) => gangActions(g, summary), "actions"],
   ]);
 }
 
 /** @param {API.GangRow} gang */
-const utilization = (gang) => (gang.idle_ms
-  ? h("span", { class: "alarm" }, `idle ${duration(gang.idle_ms)}`)
-  : readings(gang.telemetry).Utilization || meanUtilization(gang.utilization));
+function utilization(gang) {
+  if (gang.idle_ms) return h("div", { class: "detail alarm" }, `idle ${duration(gang.idle_ms)}`);
+  const busy = readings(gang.telemetry).Utilization || meanUtilization(gang.utilization);
+  return busy && h("div", { class: "detail" }, `${busy} busy`);
+}
 
 /** Leads to a video that was searched for, since it may have no gang. */
 function videoLink() {
-  const id = parameters().search?.trim() ?? "";
+  const id = parameters().search?.trim().toLowerCase() ?? "";
   return isVideoID(id) ? empty("No gang of this video is listed here", link("Open the video", ["gangs", id])) : null;
 }
 
@@ -80,5 +81,6 @@ function noGangs(phase) {
   if (search || tenant || tier || reason) {
     return empty("No gangs match", link("Clear the filters", ["gangs"], { phase }), ", or ", link("search the history", ["gangs"], { phase: "history", search, tenant, tier }));
   }
+  if (phase === "restarted") return empty("No recent gang was preempted or restarted");
   return empty(phase === "pending" ? "The queue is empty" : "No gangs", "Submit one with ", code("gangd submit FILE"), ".");
 }

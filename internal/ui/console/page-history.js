@@ -3,9 +3,10 @@
 import { get } from "./api.js";
 import { h } from "./dom.js";
 import { number } from "./format.js";
+import { nameCell, progressCell, stateCell, tenantCell } from "./gang-cells.js";
 import { parameters, setParameters } from "./location.js";
 import { toGangID } from "./video-id.js";
-import { empty, gangBadge, gangLink, link, muted, relative, table } from "./widgets.js";
+import { empty, gangLink, link, muted, relative, table } from "./widgets.js";
 
 const pageSize = 50;
 const maxRequests = 5;
@@ -26,8 +27,8 @@ export function historyReader() {
 /** Follows the short pages of a sparse filter. @param {AbortSignal} signal @returns {Promise<API.History>} */
 async function fetchHistory(signal) {
   const { search = "", tenant = "", tier = "", cursor = "" } = parameters();
-  const text = toGangID(search);
-  const filter = /^[\w./-]+=/.test(text) ? "label" : "prefix";
+  const filter = /^\s*[\w./-]+=/.test(search) ? "label" : "prefix";
+  const text = filter === "label" ? search.trim() : toGangID(search);
   /** @type {API.History} */
   const list = { gangs: [], next: cursor };
   for (let requests = 0; requests < maxRequests && list.gangs.length < pageSize && (requests === 0 || list.next); requests++) {
@@ -48,13 +49,13 @@ export function historyTable({ gangs, next, incomplete }, summary) {
   const missing = incomplete === "archive_indexing" ? "The archive is still being indexed" : "The archive is unavailable";
   return [
     table(gangs, (g) => g.id, [
-      ["Gang", (g) => (g.array ? link(g.array.id, ["arrays", g.array.id]) : gangLink(g.id))],
-      ["State", (g) => (g.array ? Object.entries(g.array_counts ?? {}).map(([state, n]) => `${number(n)} ${state}`).join(", ") : gangBadge(g))],
-      !summary.tenant && ["Tenant", (g) => g.tenant],
+      ["Gang", (g) => nameCell(g.array ? link(g.array.id, ["arrays", g.array.id]) : gangLink(g.id), g), "name"],
+      ["State", (g) => (g.array ? Object.entries(g.array_counts ?? {}).map(([state, n]) => `${number(n)} ${state}`).join(", ") : stateCell(g))],
+      !summary.tenant && ["Tenant", tenantCell, "owner"],
       ["Tier", (g) => g.tier],
       ["GPUs", (g) => number(g.gpus), "number"],
       ["Submitted", (g) => relative(g.accepted, summary.now_ms), "time"],
-      ["Reason", (g) => !g.array && g.why, "wide"],
+      ["Reason", (g) => !g.array && progressCell(undefined, g.status_description), "wide"],
     ]) ?? empty(next ? "No matches so far" : "No finished gangs match", next && "Older gangs have not been searched yet."),
     (incomplete || cursor || next) && h("footer", { class: "row" },
       incomplete && muted(`${missing}, so older gangs may be missing.`),

@@ -1,7 +1,7 @@
 import { quarantineAction, scheduleWindowAction } from "./actions.js";
 import { get } from "./api.js";
 import { h, render } from "./dom.js";
-import { bytes, compareNames, count, duration, number, words } from "./format.js";
+import { bytes, compareNames, count, duration, matches, number, words } from "./format.js";
 import { parameters } from "./location.js";
 import { categorize } from "./map-colors.js";
 import { domainOf } from "./map-layout.js";
@@ -20,7 +20,7 @@ export function nodesPage() {
       const { show, search = "" } = parameters();
       const troubled = map.nodes.filter((n) => n.gpus.some((use) => map.uses[use].health));
       const nodes = (show === "problems" ? troubled : map.nodes)
-        .filter((n) => [n.name, domainOf(n), n.gpu_model, n.state].some((text) => text?.includes(search)))
+        .filter((n) => matches(search, n.name, domainOf(n), n.gpu_model, n.state))
         .sort((a, b) => compareNames(a.name, b.name));
       render(element, heading("Nodes", muted(count(nodes.length, "node"))), h("section", { class: "card" },
         h("header", {}, tabs("show", { "": "All", problems: ["With problems ", muted(number(troubled.length))] }), searchBox("Name, domain, GPU or state")),
@@ -34,7 +34,7 @@ function nodeTable(nodes, { uses }) {
   const { of } = categorize({ nodes, uses }, "state");
   const faults = (/** @type {API.MapNode} */ n) => n.gpus.flatMap((use, i) => (uses[use].health ? `GPU ${i}: ${words(uses[use].health)}` : [])).join(", ");
   return table(nodes, (n) => n.id ?? n.name, [
-    ["Node", (n) => link(n.name, ["nodes", n.id ?? n.name])],
+    ["Node", (n) => link(n.name, ["nodes", n.id ?? n.name]), "name"],
     ["State", (n) => badge(n.state ?? "unknown")],
     ["Domain", (n) => link(domainOf(n), [], { domain: domainOf(n) })],
     ["GPU model", (n) => n.gpu_model],
@@ -75,12 +75,13 @@ export function nodePage(name) {
 /** @param {API.Node} node @param {API.Summary} summary */
 const gpuTable = (node, summary) => table(node.gpus, (g) => g.uuid, [
   ["#", (g) => g.index, "number"],
-  ["UUID", (g) => code(g.uuid)],
-  ["Model", (g) => g.model],
-  ["Health", (g) => badge(summary.quarantines?.some((q) => q.uuid === g.uuid) ? "quarantined" : g.healthy || g.job ? "healthy" : "unhealthy")],
-  ["Used by", (g) => (g.gang ? gangLink(g.gang) : g.job ?? muted(g.lane ? "warm lane" : "–"))],
+  ["GPU", (g) => h("div", {}, g.model, h("div", { class: "muted" }, code(g.uuid))), "name"],
+  ["Used by", (g) => (g.gang ? gangLink(g.gang) : g.job ? h("div", {}, g.job) : muted(g.lane ? "warm lane" : "–")), "wrap"],
   ...readingColumns(node.gpus),
-  ["Faults in 24h", (g) => g.faults_24h ?? 0, "number"],
-  ["Reason", (g) => g.reason, "wide"],
+  ["Health", (g) => [
+    badge(summary.quarantines?.some((q) => q.uuid === g.uuid) ? "quarantined" : g.healthy || g.job ? "healthy" : "unhealthy"),
+    !!g.faults_24h && muted(` ${count(g.faults_24h, "fault")} in 24h`),
+    g.reason && h("div", { class: "reason" }, g.reason),
+  ], "wide"],
   ["", (g) => quarantineAction(g.uuid, summary), "actions"],
 ]);

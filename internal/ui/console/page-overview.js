@@ -1,18 +1,19 @@
 import { get } from "./api.js";
 import { h, render } from "./dom.js";
-import { count, duration, number, percent, words } from "./format.js";
+import { count, duration, matches, number, percent, words } from "./format.js";
+import { progressCell, stateCell } from "./gang-cells.js";
 import { parameters, setParameters } from "./location.js";
 import { GPUMap } from "./map.js";
 import { categorize, isFaulty } from "./map-colors.js";
 import { domainOf } from "./map-layout.js";
 import { toGangID } from "./video-id.js";
-import { bar, button, card, choice, code, empty, figures, link, muted, searchBox, table, tabs } from "./widgets.js";
+import { bar, button, card, choice, code, empty, figures, gangLink, link, muted, relative, searchBox, table, tabs } from "./widgets.js";
 
 const maxRows = 8;
 
 /** @returns {Page} */
 export function overviewPage() {
-  const [top, controls, legend, bottom] = ["stack", "row", "legend", "pair"].map((style) => h("div", { class: style }));
+  const [top, controls, legend, bottom] = ["stack", "row", "legend", "stack"].map((style) => h("div", { class: style }));
   const view = new GPUMap();
   return {
     element: h("div", { class: "stack" }, top, card("GPU map", [legend, view.element], controls), bottom),
@@ -20,6 +21,8 @@ export function overviewPage() {
     async update(summary, signal) {
       /** @type {API.GPUMap} */
       const whole = await get("/v1/console/map", signal);
+      /** @type {API.GangPage | undefined} */
+      const restarted = summary.gangs.restarted ? await get("/v1/console/gangs", signal, { phase: "restarted" }) : undefined;
       const { domain, only, search = "" } = parameters();
       const map = { ...whole, nodes: whole.nodes.filter((n) => !domain || `${domainOf(n)}/`.startsWith(`${domain}/`)) };
       const modes = { tenant: "Tenant", model: "Model", state: "State", utilization: "Utilization", ...(summary.tenant ? {} : { health: "Health" }) };
@@ -27,16 +30,16 @@ export function overviewPage() {
       const categories = categorize(map, mode);
       const selected = categories.legend.find((c) => c.key === only);
       const gangSearch = toGangID(search);
-      const found = map.uses.map((use) => [use.gang, use.tenant, use.model].some((text) => text?.includes(gangSearch)));
+      const found = map.uses.map((use) => matches(gangSearch, use.gang, use.tenant, use.model));
 
       render(top, headline(summary, whole), conditions(summary));
       render(controls, domain && button(`Zoom out of ${domain}`, () => setParameters({ domain: "" })),
         searchBox("Find a gang, tenant or node"), tabs("color", modes, { only: "" }));
       render(legend, map.nodes.length ? categories.legend.map((c) => legendEntry(c, c === selected)) : noNodes(summary, domain));
-      render(bottom, tenants(summary), reasons(summary), validation(summary));
+      render(bottom, restarted && restarts(restarted, summary), h("div", { class: "pair" }, tenants(summary), reasons(summary), validation(summary)));
       view.show({
         map, levels: summary.levels ?? [], categories, utilization: mode === "utilization",
-        highlighted: (node, gpu) => (!selected || categories.of(node, gpu) === selected) && (found[node.gpus[gpu]] || node.name.includes(search)),
+        highlighted: (node, gpu) => (!selected || categories.of(node, gpu) === selected) && (found[node.gpus[gpu]] || matches(search, node.name)),
       });
     },
   };
@@ -89,6 +92,15 @@ function conditions({ conditions = [] }) {
     conditions.slice(0, shown).map((c) => h("p", {}, h("strong", {}, c.where, ": "), c.problem, c.do && `; ${c.do}`)),
     conditions.length > shown && h("p", {}, code("gangd doctor"), ` lists ${conditions.length - shown} more.`));
 }
+
+/** @param {API.GangPage} list @param {API.Summary} summary */
+const restarts = ({ gangs, total }, summary) => total > 0 && card("Preemptions and restarts", table(gangs.slice(0, maxRows), (g) => g.id, [
+  ["Gang", (g) => gangLink(g.id), "name"],
+  ["State", stateCell],
+  !summary.tenant && ["Tenant", (g) => h("div", {}, g.tenant), "owner"],
+  ["Stopped", (g) => g.interrupted_ms && relative(g.interrupted_ms, summary.now_ms), "time"],
+  ["Reason", (g) => progressCell(undefined, g.last_attempt ?? g.reason), "wide"],
+]), link(total > maxRows ? `All ${number(total)}` : "Open the list", ["gangs"], { phase: "restarted" }));
 
 /** @param {API.Summary} summary */
 function tenants({ shares }) {

@@ -3,7 +3,7 @@ declare namespace API {
   interface Summary {
     role: string; tenant?: string; now_ms: number; lifetime_ms: number; videos: boolean; levels?: string[];
     validating?: Record<string, number>;
-    gangs: { placed: number; pending: number; finished: number; pending_gpus: number; oldest_ms?: number; reasons: Record<string, number> };
+    gangs: { placed: number; pending: number; finished: number; restarted: number; pending_gpus: number; oldest_ms?: number; reasons: Record<string, number> };
     shares: { capacity: number; running: number; free: number; goodput?: number; goodput_window_ms?: number; activity?: Activity; organizations?: TenantShare[]; tenants: TenantShare[]; tiers: TierShare[]; parking?: ParkingSummary };
     windows?: Window[];
     quarantines?: Quarantine[];
@@ -49,42 +49,58 @@ declare namespace API {
 
   interface GangBase {
     id: string; state: string; tenant: string; tier: string; gpus: number; held?: boolean; position?: number; code?: string; reason?: string;
+    attempt?: number; submitter?: string; user?: string; command?: string; args?: string[]; labels?: Record<string, string>;
     telemetry?: Telemetry; utilization?: Utilization; idle_ms?: number;
   }
-  interface GangRow extends GangBase { model?: string; since_ms: number; starts_ms?: number; step?: number; steps?: number }
+  interface GangRow extends GangBase { model?: string; since_ms: number; last_attempt?: string; interrupted_ms?: number; step?: number; steps?: number }
   interface GangPage { gangs: GangRow[]; page: number; page_size: number; total: number }
   interface History { gangs: (Gang & { array_counts?: Record<string, number> })[]; next?: string; incomplete?: string }
   interface Gang extends GangBase {
-    tmpl: string; accepted: number; attempt?: number; gpu_ms?: number; why?: string; checkpoint_error?: string; checkpoint_warning?: string; idle_warning?: string;
-    preemption_warning?: string; waiting?: number; starts?: number; ends?: number;
-    times?: { decided?: number; started?: number; ended?: number };
-    progress?: { stage?: string; step: number; steps: number };
+    tmpl: string; accepted: number; per_node: number; target?: string; failures?: number; run_ms?: number; gpu_ms?: number; avoid_names?: string[];
+    status_description?: string; stop_error?: string; checkpoint_error?: string; checkpoint_warning?: string; idle_warning?: string; preemption_warning?: string;
+    waiting?: number; starts?: number; ends?: number; protected?: number;
+    times?: { decided?: number; started?: number; ended?: number; paused_ms?: number };
+    progress?: { stage?: string; step: number; steps: number; step_ms?: number };
     attempts?: Attempt[];
-    saved?: { n: number; step: number; steps: number; at: number; from_gang?: string }[];
-    uploading_checkpoint?: { n: number; step: number; steps: number; at: number; from_gang?: string };
-    lanes?: { member: number; node: string; node_name: string; gpus: number[]; allocation?: string; ports?: Record<string, string>; telemetry?: Telemetry }[];
+    saved?: Checkpoint[]; uploading_checkpoint?: Checkpoint; retained_until_ms?: number;
+    final_checkpoint?: { bytes?: number; retained_until_ms?: number; shared?: boolean };
+    lanes?: { member: number; node: string; node_name: string; gpus: number[]; allocation?: string; done?: boolean; ports?: Record<string, string>; telemetry?: Telemetry }[];
     ahead?: { id: string; tier: string; gpus: number }[];
-    artifact?: { key: string; bytes: number; type?: string };
+    artifact?: Artifact;
     outputs?: { member: number; bytes: number; warning?: string }[]; output_warning?: string; partial_attempts?: number[];
-    more_output?: boolean;
     notices?: { code: string; message: string }[];
-    spec?: {
-      model?: string; video?: string; submitter?: string; user?: string; labels?: Record<string, string>;
-      overrides?: { command?: string; args?: string[]; setup?: string; image?: string };
-    };
+    spec?: Spec;
     source?: { commit: string; branch?: string; modified?: boolean };
     array?: { id: string; index: number; size: number };
-    dependencies?: { gang: string; state?: string }[];
+    dependencies?: { gang: string; met: number; size: number }[]; unblocked_ms?: number;
   }
+  interface Spec {
+    template: string; infra_retries: number; model?: string; video?: string; gpu?: string; gpu_memory_mib?: number; nodes?: string[]; image_warning?: string;
+    estimate_ns?: number; max_run_ns?: number; idle_timeout_ns?: number; lost_after_ns?: number;
+    topology?: { require?: string; prefer?: string };
+    pins?: { name: string; digest: string }[];
+    checkpoint?: { resume_from?: string };
+    after?: { gang: string; any_outcome?: boolean; input?: string }[];
+    overrides?: {
+      command?: string; args?: string[]; setup?: string; image?: string; work_dir?: string; processes?: string; secret_names?: string[];
+      project?: Artifact[]; files?: Record<string, Artifact>;
+    };
+  }
+  interface Artifact { key: string; bytes: number; type?: string }
+  interface Checkpoint { n: number; step: number; steps: number; at: number; from_gang?: string; evidence?: string }
+  interface OutputPart { attempt?: number; member: number; bytes: number }
+  interface OutputListing { attempts?: number[]; parts?: OutputPart[]; warnings?: string[]; uploading_until_ms?: number }
+  interface RankFailure { attempt: number; rank: number; traceback?: string[] }
   interface Video {
     id: string; stage: string; outcome: string | null; tenant: string; model_version: string; size: string; seconds: string; created_at: number;
     reason?: string; queue_position?: number; expected_start_at?: number; deadline_at?: number; deadline_at_risk?: boolean;
-    version?: string; ignored_fields?: string[];
+    links?: Record<string, string>; version?: string; ignored_fields?: string[];
     expected_ready_at?: number; frames_classified?: boolean; warnings?: { code: string; message: string }[];
     error: { code: string; message: string; cause?: string } | null; moderation?: { flagged: boolean; categories?: string[] }[];
   }
   interface Attempt {
     n: number; decided: number; started?: number; ended: number; why?: string; failure?: string; cause?: string; for?: string; lost_gpu_ms?: number;
+    saved_step?: number; saved_of?: number; members?: { node_name?: string }[];
   }
   interface GangArray { id: string; state: string; size: number; max_parallel?: number; counts: Record<string, number>; gangs: Gang[] }
   interface LogLine { time_ms: number; attempt: number; rank: number; kind: string; text: string }

@@ -68,7 +68,7 @@ export const relative = (at, now) => h("time", { title: dateTime(at) }, at > now
 /** @template Row @typedef {[title: string, cell: (row: Row) => Child, style?: string] | false} Column */
 
 /**
- * Returns null if there are no rows.
+ * Returns null if there are no rows. On a narrow screen, each row becomes a block of labelled cells.
  * @template Row
  * @param {Row[] | undefined} rows @param {(row: Row) => string | number} key @param {Column<Row>[]} columns
  */
@@ -77,7 +77,7 @@ export function table(rows, key, columns) {
   const shown = columns.filter((column) => column !== false);
   return h("div", { class: "scroll" }, h("table", {},
     h("thead", {}, h("tr", {}, shown.map(([title, , style]) => h("th", { scope: "col", class: style }, title)))),
-    h("tbody", {}, rows.map((row) => h("tr", { "data-key": key(row) }, shown.map(([, cell, style]) => h("td", { class: style }, cell(row))))))));
+    h("tbody", {}, rows.map((row) => h("tr", { "data-key": key(row) }, shown.map(([title, cell, style]) => h("td", { class: style, "data-label": title }, cell(row))))))));
 }
 
 /** @param {number} page @param {number} size @param {number} total */

@@ -129,6 +129,7 @@ type Screen struct {
 var (
 	Desktop = Screen{1440, 900, false}
 	Night   = Screen{1440, 900, true}
+	Laptop  = Screen{1280, 800, false}
 	Phone   = Screen{360, 780, false}
 )
 

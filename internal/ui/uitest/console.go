@@ -44,6 +44,11 @@ func Confirm() Action {
 // That happens a frame after the legend appears, and until then keys have nothing to select.
 func MapDrawn() Action { return Until(`document.querySelector(".map canvas")?.style.height`) }
 
+// FitsScreen waits until neither the page nor any of its tables needs horizontal scrolling.
+func FitsScreen() Action {
+	return Until(`[document.documentElement, ...document.querySelectorAll(".scroll")].every((e) => e.scrollWidth <= e.clientWidth)`)
+}
+
 // DownloadTo makes the browser save downloads in dir.
 func DownloadTo(dir string) Action {
 	return chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {

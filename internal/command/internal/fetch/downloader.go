@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
-	"strconv"
 	"time"
 
 	"github.com/gangd/gangd/gangd/client"
@@ -16,6 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/lookup"
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 	"github.com/gangd/gangd/internal/command/internal/view"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 )
 
 // Downloader writes the output of gangs, arrays and videos.
@@ -144,18 +143,15 @@ func (d *Downloader) writeElements(ctx context.Context, c *client.Client, a clie
 	var withoutOutput []client.Gang
 	var incomplete error
 	for _, g := range a.Gangs {
-		name := strconv.Itoa(g.Array.Index)
 		g, err := d.awaitEnd(ctx, c, g)
+		selected := ganginfo.Download{Gang: &g}
 		switch {
 		case err != nil:
 		case g.State == client.Succeeded:
-			if hasSingleFile(g) {
-				name += filepath.Ext(g.Artifact.Key)
-			}
 			view.WarnAboutOutput(d.Terminal, g, view.OutputNotes(g))
-			err = downloadOutput(ctx, d.Terminal, c, g, 0, dir.part(name))
+			err = downloadOutput(ctx, d.Terminal, c, g, 0, dir.part(selected.ElementName()))
 		case g.State.Terminal() && g.Attempt > 0:
-			err = d.writePartial(ctx, c, g, dir.part(name+".partial"))
+			err = d.writePartial(ctx, c, g, dir.part(selected.ElementName()))
 		}
 		switch {
 		case errors.Is(err, errIncomplete):

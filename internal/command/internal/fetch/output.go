@@ -14,6 +14,7 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 	"github.com/gangd/gangd/internal/command/internal/view"
 	"github.com/gangd/gangd/internal/gang"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/retry"
 	"github.com/gangd/gangd/internal/store/dirtar"
 )
@@ -28,8 +29,9 @@ var (
 // downloadOutput writes what a gang wrote in one attempt or, for 0, in all.
 // The error wraps errNoOutput if there is nothing, and errIncomplete if a success lacks a regular file.
 func downloadOutput(ctx context.Context, t *terminal.Terminal, c *client.Client, g client.Gang, attempt int, to target) error {
-	succeeded := g.State == client.Succeeded && (attempt == 0 || attempt == g.Attempt)
-	if succeeded && hasSingleFile(g) {
+	selected := ganginfo.Download{Gang: &g, Attempt: attempt}
+	succeeded := selected.Succeeded()
+	if selected.SingleFile() != nil {
 		return to.writeFile(func(w io.Writer) error { return c.DownloadArtifact(ctx, g, w) })
 	}
 	listing, err := awaitUploads(ctx, t, c, g.ID, attempt)
@@ -39,10 +41,8 @@ func downloadOutput(ctx context.Context, t *terminal.Terminal, c *client.Client,
 	known := view.OutputNotes(g)
 	view.WarnAboutOutput(t, g, slices.DeleteFunc(listing.Warnings, func(w string) bool { return slices.Contains(known, display.Clean(w)) }))
 
-	// The checkpoint directory of an earlier attempt does not count as a result on its own.
-	isResult := func(p client.OutputPart) bool { return !succeeded || !p.Checkpoint || p.Attempt == g.Attempt }
-	if slices.ContainsFunc(listing.Parts, isResult) {
-		err = to.writeDirectory(func(dir *os.Root) error { return mergeParts(ctx, c, g.ID, listing.Parts, dir) })
+	if parts := selected.Parts(listing); parts != nil {
+		err = to.writeDirectory(func(dir *os.Root) error { return mergeParts(ctx, c, g.ID, parts, dir) })
 	} else if !succeeded || !listing.Incomplete {
 		return fmt.Errorf("%s (%s): %w%s", g.ID, g.State, errNoOutput, checkpointHint(g))
 	}
@@ -58,7 +58,7 @@ func downloadOutput(ctx context.Context, t *terminal.Terminal, c *client.Client,
 }
 
 // hasSingleFile reports whether a runner has named one file as the gang's result.
-func hasSingleFile(g client.Gang) bool { return g.Artifact != nil && len(g.Outputs) == 0 }
+func hasSingleFile(g client.Gang) bool { return ganginfo.Download{Gang: &g}.SingleFile() != nil }
 
 // awaitUploads lists a gang's files once its nodes have uploaded them.
 func awaitUploads(ctx context.Context, t *terminal.Terminal, c *client.Client, id string, attempt int) (client.OutputListing, error) {
@@ -76,11 +76,7 @@ func awaitUploads(ctx context.Context, t *terminal.Terminal, c *client.Client, i
 	return listing, err
 }
 
-func mergeParts(ctx context.Context, c *client.Client, id string, listed []client.OutputPart, dir *os.Root) error {
-	parts := make([]gang.OutputPart, len(listed))
-	for i, p := range listed {
-		parts[i] = gang.OutputPart(p)
-	}
+func mergeParts(ctx context.Context, c *client.Client, id string, parts []gang.OutputPart, dir *os.Root) error {
 	return dirtar.Merge(dir, parts, func(p gang.OutputPart, w io.Writer) error {
 		return c.DownloadOutputPart(ctx, id, client.OutputPart(p), w)
 	})

@@ -8,6 +8,7 @@ import (
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/command/internal/display"
 	"github.com/gangd/gangd/internal/command/internal/terminal"
+	"github.com/gangd/gangd/internal/gang/ganginfo"
 	"github.com/gangd/gangd/internal/scheduler"
 )
 
@@ -157,28 +158,17 @@ func WaitHeading(code client.WaitCode) string {
 	return "Queue"
 }
 
-// whyText returns a gang's wait reason, or else how long it has been idle, or else why it or its last attempt ended.
+// whyText returns a gang's status description, or how long it has been idle if it has neither a wait reason nor a warning.
 func whyText(g client.Gang) string {
-	switch {
-	case g.Reason != "":
-		return g.Reason
-	case g.IdleMillis > 0:
+	if g.IdleMillis > 0 && g.Reason == "" && g.IdleWarning == "" {
 		return "GPUs idle for " + idleText(g)
-	case g.Why != "" && IsRetrying(g):
-		return "last attempt ended: " + g.Why
 	}
-	return g.Why
+	return ganginfo.StatusDescription(&g) // an agent of the previous release does not send it
 }
 
 // IsRetrying reports whether g.Why, if set, describes an earlier attempt that the gang has moved past, and not its
 // current state.
-func IsRetrying(g client.Gang) bool {
-	switch g.State {
-	case client.Queued, client.Reserved, client.Launching, client.Running, client.Finishing, client.Succeeded:
-		return true
-	}
-	return false
-}
+func IsRetrying(g client.Gang) bool { return ganginfo.IsRetrying(g.State) }
 
 // PositionText returns a gang's queue position, or "" if it has none.
 func PositionText(g client.Gang) string {

@@ -1,7 +1,6 @@
 package view
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -39,7 +38,7 @@ func printGangs(t *terminal.Terminal, gangs []client.Gang, user string, inFull b
 		state := StateText(g)
 		step := StepText(g.Progress)
 		utilization := utilizationCell(g)
-		why := cmp.Or(g.IdleWarning, whyText(g))
+		why := whyText(g)
 		if g.Array != nil && len(g.ArrayCounts) > 0 {
 			id = g.Array.ID
 			step = ""
