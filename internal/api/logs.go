@@ -40,19 +40,23 @@ func (s *Server) refreshLogs(ctx context.Context, g ganginfo.Status, q client.Lo
 	if s.liveLogs == nil || q.Attempt != 0 && q.Attempt != g.Attempt {
 		return
 	}
-	s.liveLogs.Follow(ctx, membersOfRank(g.Lanes, q.Rank))
+	s.liveLogs.Follow(ctx, membersOfRank(g, q.Rank))
 }
 
 // membersOfRank returns the member that runs a rank, or all members if rank is nil.
-func membersOfRank(members []client.MemberStatus, rank *int) []client.MemberStatus {
+func membersOfRank(g ganginfo.Status, rank *int) []client.MemberStatus {
 	if rank == nil {
-		return members
+		return g.Lanes
 	}
+	onePerMember := g.Spec != nil && g.Spec.Overrides != nil && g.Spec.Overrides.Processes == "node"
 	ranks := 0
-	for i, m := range members {
+	for i, m := range g.Lanes {
 		ranks += len(m.GPUs)
+		if onePerMember {
+			ranks = i + 1
+		}
 		if *rank < ranks {
-			return members[i : i+1]
+			return g.Lanes[i : i+1]
 		}
 	}
 	return nil

@@ -88,6 +88,10 @@ func TestLogs_ReadRefreshesSelectedMembers(t *testing.T) {
 			t.Errorf("%q: got %d %s and followed %v, want %v", query, status, body, followed, want)
 		}
 	}
+	a.gangs[0].Spec = &gang.Spec{Overrides: &gang.Overrides{Processes: "node"}}
+	if got := membersOfRank(a.gangs[0], new(1)); len(got) != 1 || got[0].Member != 1 {
+		t.Errorf("with one process for each node, rank 1 is on %+v, want member 1", got)
+	}
 }
 
 func TestUploads_BelongToTheirTenant(t *testing.T) {
