@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"testing"
 	"testing/fstest"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -27,14 +28,14 @@ exit 3
 
 // followPreemptedRun compares the console with the CLI for a two-node "gangd run" that is preempted, and then fails.
 // It needs an idle cluster.
-func (c *consoleTest) followPreemptedRun() {
+func (c *consoleTest) followPreemptedRun(t *testing.T) {
 	c.unprivilegedUser()
 	c.run("nomad", "job", "run", "-detach", "jobspecs/jobspec/jobspec.nomad.hcl")
 	signals, err := os.MkdirTemp("/var/tmp", "gangd-console-")
 	must(c.t, err)
 	defer os.RemoveAll(signals)
 	must(c.t, os.Chmod(signals, 0o755))
-	owner := newEngineer(c.t, c.tenant("studio"), fstest.MapFS{"train.sh": {Data: []byte(preemptedScript)}})
+	owner := newEngineer(t, c.tenant("studio"), fstest.MapFS{"train.sh": {Data: []byte(preemptedScript)}})
 	out, _ := owner.requireRun(0, "-detach", "-name", "victim", "-tier", "background", "-gpus", "16", "-label", "sweep=LR", "--", "sh", "train.sh", signals+"/fail")
 	id := gang.ID(strings.TrimSpace(out))
 	c.t.Cleanup(func() { _, _ = c.tryRun("gangd", "cancel", string(id)) }) // the gang may have ended

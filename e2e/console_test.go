@@ -43,7 +43,7 @@ func testConsole(t *testing.T, cluster *testCluster) {
 
 	c.do("sign-in", uitest.On(uitest.Desktop), c.open(""), uitest.SignIn("wrong"), uitest.Shows("form", "invalid"))
 	c.do("signed-in", c.signIn("operator.token"))
-	c.followPreemptedRun()
+	c.followPreemptedRun(t)
 	c.submitGangs()
 	c.do("overview", c.open(""), uitest.MapDrawn(), uitest.Shows(".legend", "studio 2"))
 	c.exploreMap()
