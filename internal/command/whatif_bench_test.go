@@ -17,7 +17,7 @@ import (
 	"github.com/gangd/gangd/internal/store/blob"
 )
 
-// BenchmarkWhatIf runs the command against an API server with an archive on disk, on 20 nodes at about 80% load.
+// BenchmarkWhatIf runs the command against an API server with an archive on disk, on 20 nodes at about 75% utilization.
 func BenchmarkWhatIf(b *testing.B) {
 	for _, gangs := range []int{1000, 100_000} {
 		b.Run(fmt.Sprint(gangs), func(b *testing.B) {

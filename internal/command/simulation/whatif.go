@@ -14,7 +14,6 @@ import (
 	"github.com/gangd/gangd/internal/command/internal/exit"
 	"github.com/gangd/gangd/internal/command/internal/terminal"
 	"github.com/gangd/gangd/internal/config"
-	"github.com/gangd/gangd/internal/sim/report"
 	"github.com/gangd/gangd/internal/sim/whatif"
 	"github.com/gangd/gangd/internal/timespan"
 )
@@ -157,37 +156,4 @@ func (cmd *WhatIfCommand) variants(current *config.Scenario, amendment []byte) (
 		out = append(out, variant{"Nodes " + option.text, strings.Join(append(parts, common...), " and "), changed})
 	}
 	return out, nil
-}
-
-// compareVariants replays the history on the current cluster and on each variant.
-func compareVariants(ctx context.Context, t *terminal.Terminal, h *whatif.History, current *config.Scenario, variants []variant) (*comparison, error) {
-	result := &comparison{From: h.Start.UTC(), Until: h.Now.UTC(), Gangs: len(h.Gangs), Measured: h.Measured(), Changed: []whatif.Figures{}}
-	for _, tier := range h.Rules.Tiers {
-		result.tiers = append(result.tiers, tier.Name)
-	}
-	var err error
-	result.Replayed, err = replayHistory(ctx, t, h, variant{title: "Replayed", scenario: current})
-	if err != nil {
-		return nil, err
-	}
-	for _, v := range variants {
-		figures, err := replayHistory(ctx, t, h, v)
-		if err != nil {
-			return nil, err
-		}
-		result.Changed = append(result.Changed, figures)
-		result.titles = append(result.titles, v.title)
-	}
-	return result, nil
-}
-
-func replayHistory(ctx context.Context, t *terminal.Terminal, h *whatif.History, v variant) (whatif.Figures, error) {
-	s := simulator{Options: &Options{until: h.Length()}, scenario: v.scenario, newEstimator: h.NewEstimator, now: t.Now, progress: t.Err}
-	lives, summary, err := s.simulate(ctx, report.Policy{}, v.title, nil)
-	if err != nil {
-		return whatif.Figures{}, fmt.Errorf("replay the history: %w", err)
-	}
-	figures := h.Replayed(v.scenario, lives, summary)
-	figures.Change = v.description
-	return figures, nil
 }
