@@ -9,6 +9,8 @@ import (
 	"mime"
 	"net/http"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/api/download"
 	"github.com/gangd/gangd/internal/api/rest"
@@ -19,7 +21,10 @@ import (
 
 const (
 	// maxDownloads limits the console's downloads on one agent. Each holds a few pieces of an archive in memory.
-	maxDownloads = 32
+	maxDownloads = 16
+	// downloadNameBytes limits the memory for the names of files in all downloads together. It is enough for about a
+	// million files.
+	downloadNameBytes = 256 << 20
 	// downloadBufferBytes is how much of a download is held back. Until then, a failure still gets an error response.
 	downloadBufferBytes = 256 << 10
 )
@@ -31,9 +36,10 @@ type downloadFinder func(r *http.Request, reader download.Reader, id gang.ID) (d
 // authenticated response to its disk.
 func (s *Server) consoleDownloadRoutes() []rest.Route {
 	slots := newRequestSlots(maxDownloads)
+	memory := semaphore.NewWeighted(downloadNameBytes)
 	serve := func(find downloadFinder) rest.Handler {
 		return func(w http.ResponseWriter, r *http.Request) error {
-			return slots.run(r, func() error { return s.serveDownload(w, r, find) })
+			return slots.run(r, func() error { return s.serveDownload(w, r, find, memory) })
 		}
 	}
 	return []rest.Route{
@@ -87,12 +93,12 @@ func findArrayDownload(r *http.Request, reader download.Reader, id gang.ID) (fil
 	return file, rest.Invalid("files", "files must be one of output, checkpoint")
 }
 
-func (s *Server) serveDownload(w http.ResponseWriter, r *http.Request, find downloadFinder) error {
+func (s *Server) serveDownload(w http.ResponseWriter, r *http.Request, find downloadFinder, memory *semaphore.Weighted) error {
 	id, err := gangID(r)
 	if err != nil {
 		return err
 	}
-	file, err := find(r, download.Reader{API: s.clientFor(r), Store: s.downloads}, id)
+	file, err := find(r, download.Reader{API: s.clientFor(r), Store: s.downloads, Memory: memory}, id)
 	if err != nil {
 		return downloadProblem(id, err)
 	}
@@ -151,6 +157,8 @@ func downloadProblem(id gang.ID, err error) error {
 		return err
 	case errors.Is(err, download.ErrNothing):
 		return &rest.Problem{Status: http.StatusNotFound, Code: client.CodeNoArtifact, Param: "id", Message: err.Error()}
+	case errors.Is(err, dirtar.ErrTooManyEntries):
+		return gang.Refuse("cannot download %s: this agent's downloads have too many files; run gangd download %[1]s", id)
 	case errors.Is(err, dirtar.ErrInvalid), errors.Is(err, dirtar.ErrProject):
 		return gang.Refuse("cannot download %s: %v", id, err)
 	}

@@ -172,7 +172,7 @@ func TestConsoleDownload_ArrayHasTheElementsThatEnded(t *testing.T) {
 	}
 	array := fixedArray{elements: []ganginfo.Status{element(0, gang.Running), element(3, gang.Succeeded), element(5, gang.Failed)}}
 	a := newDownloadAgent(t, Options{Downloads: fakeBlobs{"k.mp4": "moov"}, Arrays: array})
-	want := map[string]string{id + "/3.mp4": "moov"}
+	want := map[string]string{id + ".partial/3.mp4": "moov"}
 	if got := archivedFiles(t, postDownload(t, a.url+"/v1/console/arrays/"+id+"/download", a.acme).Body); !maps.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}

@@ -141,3 +141,13 @@ func TestConsoleDownload_FailsOnDamagedFiles(t *testing.T) {
 		})
 	}
 }
+
+func TestConsoleDownload_NamesAnIncompleteResultPartial(t *testing.T) {
+	t.Parallel()
+	g := newTuningGang(t)
+	g.write(1, 0, modelFiles{"log": "stored", unreadable: "lost"})
+	name, _, err := g.consoleDownload("")
+	if want := string(g.ID) + ".partial.tar"; err != nil || name != want {
+		t.Errorf("got %q, %v; want %s", name, err, want)
+	}
+}

@@ -10,7 +10,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 
 	"github.com/gangd/gangd/gangd/client"
 	"github.com/gangd/gangd/internal/gang"
@@ -41,6 +44,8 @@ type Reader struct {
 	// API has the caller's token, and so enforces access control.
 	API   *client.Client
 	Store Store
+	// Memory limits the bytes that all of an agent's downloads need for the names of files.
+	Memory *semaphore.Weighted
 }
 
 // content adds files to an archive.
@@ -70,13 +75,18 @@ func (r Reader) Output(ctx context.Context, g client.Gang, attempt int) (File, e
 	if file := selected.SingleFile(); file != nil {
 		return File{Name: selected.Name(name), Write: r.fetcher(ctx, *file)}, nil
 	}
-	merged, err := r.mergedOutput(ctx, selected)
-	return archiveOf(selected.Name(name), merged), err
+	merged, name, err := r.mergedOutput(ctx, selected, selected.Name(name))
+	return archiveOf(name, merged), err
 }
 
-// ArrayOutput returns the output of each element that has ended.
+// ArrayOutput returns the output of each element that has ended. Its name is marked as partial unless all elements have
+// succeeded.
 func (r Reader) ArrayOutput(ctx context.Context, a client.Array) File {
-	return archiveOfElements(a.ID, a, func(archive dirtar.Archive, g client.Gang) error {
+	name := a.ID
+	if slices.ContainsFunc(a.Gangs, func(g client.Gang) bool { return !ganginfo.Download{Gang: &g}.Succeeded() }) {
+		name += ganginfo.PartialSuffix
+	}
+	return archiveOfElements(name, a, func(archive dirtar.Archive, g client.Gang) error {
 		if !g.State.Terminal() || g.Attempt == 0 {
 			return ErrNothing
 		}
@@ -84,11 +94,11 @@ func (r Reader) ArrayOutput(ctx context.Context, a client.Array) File {
 		if file := selected.SingleFile(); file != nil {
 			return archive.Add(tar.Header{Typeflag: tar.TypeReg, Name: selected.ElementName(), Size: file.Bytes, Mode: 0o644}, r.fetcher(ctx, *file))
 		}
-		merged, err := r.mergedOutput(ctx, selected)
+		merged, folder, err := r.mergedOutput(ctx, selected, selected.ElementName())
 		if err != nil {
 			return err
 		}
-		return merged(archive.Within(selected.ElementName()))
+		return merged(archive.Within(folder))
 	})
 }
 
@@ -107,22 +117,26 @@ func archiveOfElements(name string, a client.Array, add func(dirtar.Archive, cli
 	})
 }
 
-// mergedOutput lists an output directory, once the nodes have uploaded it.
-func (r Reader) mergedOutput(ctx context.Context, selected ganginfo.Download) (content, error) {
+// mergedOutput lists an output directory, once the nodes have uploaded it. It also returns the directory's
+// name, which it marks as partial if a gang succeeded, but not all of its files were stored.
+func (r Reader) mergedOutput(ctx context.Context, selected ganginfo.Download, name string) (content, string, error) {
 	g := selected.Gang
 	listing, err := r.API.Output(ctx, g.ID, selected.Attempt)
 	for delays := retry.Exponential(100*time.Millisecond, 5*time.Second); err == nil && listing.UploadingUntil != 0; {
 		if err := retry.Sleep(ctx, delays.NextBackOff()); err != nil {
-			return nil, err
+			return nil, "", err
 		}
 		listing, err = r.API.Output(ctx, g.ID, selected.Attempt)
 	}
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	parts := selected.Parts(listing)
 	if parts == nil {
-		return nil, fmt.Errorf("%w: %s (%s) has no output", ErrNothing, g.ID, g.State)
+		return nil, "", fmt.Errorf("%w: %s (%s) has no output", ErrNothing, g.ID, g.State)
+	}
+	if listing.Incomplete && selected.Succeeded() {
+		name += ganginfo.PartialSuffix
 	}
 	open := func(part gang.OutputPart) (io.ReadSeekCloser, error) {
 		object := part.Artifact()
@@ -131,7 +145,7 @@ func (r Reader) mergedOutput(ctx context.Context, selected ganginfo.Download) (c
 		}
 		return r.Store.OpenVerified(ctx, object)
 	}
-	return func(archive dirtar.Archive) error { return archive.AddMerged(parts, open) }, nil
+	return func(archive dirtar.Archive) error { return archive.AddMerged(parts, r.Memory, open) }, name, nil
 }
 
 // fetcher returns a function that writes the content of objects, one after the other.

@@ -48,13 +48,16 @@ func (d Download) ElementName() string {
 	return d.Name(strconv.Itoa(d.Gang.Array.Index))
 }
 
-// Name appends to base the extension of a single file, or ".partial" for partial output.
+// PartialSuffix ends the name of a download that is not a whole result.
+const PartialSuffix = ".partial"
+
+// Name appends to base the extension of a single file, or PartialSuffix for partial output.
 func (d Download) Name(base string) string {
 	if file := d.SingleFile(); file != nil {
 		return base + path.Ext(file.Key)
 	}
 	if !d.Succeeded() {
-		return base + ".partial"
+		return base + PartialSuffix
 	}
 	return base
 }

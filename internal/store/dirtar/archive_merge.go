@@ -7,20 +7,22 @@ import (
 	"io"
 	"path"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/gangd/gangd/internal/gang"
 )
 
-const (
-	// maxMergeBytes limits the memory for the names of one merged directory. It is enough for about a million files.
-	maxMergeBytes = 256 << 20
-	// mergedEntryBytes estimates the memory that an entry needs, besides its name.
-	mergedEntryBytes = 160
-)
+// mergedEntryBytes estimates the memory that an entry needs, besides its name.
+const mergedEntryBytes = 160
+
+func entryBytes(name string) int64 { return int64(mergedEntryBytes + len(name)) }
 
 // AddMerged adds the directory that Merge would write. It reads each part once, except for a file that has the name
-// and size of an earlier one but other content. The error wraps ErrTooManyEntries beyond about a million files.
-func (a Archive) AddMerged(parts []gang.OutputPart, open func(gang.OutputPart) (io.ReadSeekCloser, error)) error {
-	m := &archiveMerge{archive: a, entries: make(map[string]mergedEntry), buffer: make([]byte, copyBytes)}
+// and size of an earlier one but other content. It takes the bytes for the entries' names from memory, which concurrent
+// merges share. The error wraps ErrTooManyEntries if those run out.
+func (a Archive) AddMerged(parts []gang.OutputPart, memory *semaphore.Weighted, open func(gang.OutputPart) (io.ReadSeekCloser, error)) error {
+	m := &archiveMerge{archive: a, entries: make(map[string]mergedEntry), memory: memory, buffer: make([]byte, copyBytes)}
+	defer func() { memory.Release(m.memoryBytes) }()
 	err := merge(archiveFolder{m, "."}, parts, func(part gang.OutputPart, add func(*tar.Header, storedContent) error) error {
 		r, err := open(part)
 		if err != nil {
@@ -67,7 +69,8 @@ type mergedEntry struct {
 type archiveMerge struct {
 	archive     Archive
 	entries     map[string]mergedEntry
-	memoryBytes int
+	memory      *semaphore.Weighted
+	memoryBytes int64 // taken from memory
 	pending     *pendingEntry
 	buffer      []byte
 	// readErr is the error of a comparison, which the next flush returns.
@@ -86,10 +89,10 @@ func (m *archiveMerge) add(header tar.Header, content storedContent) error {
 	if err := m.flush(); err != nil {
 		return err
 	}
-	m.memoryBytes += mergedEntryBytes + len(header.Name)
-	if m.memoryBytes > maxMergeBytes {
+	if !m.memory.TryAcquire(entryBytes(header.Name)) {
 		return ErrTooManyEntries
 	}
+	m.memoryBytes += entryBytes(header.Name)
 	m.entries[header.Name] = mergedEntry{header.Typeflag, header.Size, sha256.Sum256([]byte(header.Linkname))}
 	m.pending = &pendingEntry{header: header, content: content}
 	return nil
@@ -176,7 +179,8 @@ func (f archiveFolder) sameContent(existing, _ string) bool {
 func (f archiveFolder) remove(string) error {
 	name := f.pending.header.Name
 	delete(f.entries, name)
-	f.memoryBytes -= mergedEntryBytes + len(name)
+	f.memory.Release(entryBytes(name))
+	f.memoryBytes -= entryBytes(name)
 	f.pending = nil
 	return nil
 }
