@@ -223,7 +223,7 @@ func (h *historyChecker) checkOverhead() {
 }
 
 // checkGuesses fails the test if a gang whose owner gave no estimate loses 15 minutes of work to a gang that has
-// neither a higher tier nor a guarantee.
+// neither a higher tier nor a guarantee. Whatever its estimate, a gang may lose as much as a save would have cost.
 func (h *historyChecker) checkGuesses() {
 	for _, a := range h.Attempts {
 		g := a.Gang
@@ -231,7 +231,9 @@ func (h *historyChecker) checkGuesses() {
 		if !guessed || a.Cause != scheduler.Preempted || tierIndex(a.Preemptor) < tierIndex(g) || hasGuarantee(a.Preemptor) {
 			continue
 		}
-		if lost := time.Duration(float64(a.Lost) / float64(a.GPUs) * float64(time.Second)); lost >= 15*time.Minute {
+		lost := time.Duration(float64(a.Lost) / float64(a.GPUs) * float64(time.Second))
+		cheaperThanSaving := g.Spec.Checkpoint != nil && lost <= g.Spec.Checkpoint.Cost
+		if lost >= 15*time.Minute && !cheaperThanSaving {
 			h.t.Errorf("guess: %s lost %s of work to %s at %s", g.ID, lost.Round(time.Second), a.Preemptor.ID, a.To)
 			return
 		}
