@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"strings"
 	"time"
 
 	"github.com/gangd/gangd/internal/coordinator/writeset"
@@ -12,17 +13,19 @@ import (
 // a model.
 const Other = "(other)"
 
-// Users and models are free text, so the number of Month records needs limits. Beyond submitterLimit, further
-// submitters share a record. Beyond modelLimit, further models do too. Beyond maxMonths records, a charge is added only
-// to the account, and is reported as undated.
-var (
-	submitterLimit = recordLimit{perTenantMonth: 1000, total: 50_000}
-	modelLimit     = recordLimit{perTenantMonth: 1200, total: 75_000}
+// Users and models are free text, so the number of Month records needs limits. They apply to one tenant in one month,
+// so no tenant can use up another's records. Beyond submitterLimit records, further submitters share a record. Beyond
+// modelLimit, further models do too.
+const (
+	submitterLimit = 1000
+	modelLimit     = 1200
 )
 
-const maxMonths = 100_000
-
-type recordLimit struct{ perTenantMonth, total int }
+// withoutHost reduces a key's user from LOGIN@HOST to LOGIN. Otherwise each pod of a CI system would need a record.
+func withoutHost(key gang.UsageKey) gang.UsageKey {
+	key.User, _, _ = strings.Cut(key.User, "@")
+	return key
+}
 
 // history itemizes the accounts. Its records are committed in the same transaction as the accounts.
 type history struct {
@@ -46,36 +49,28 @@ func (h *history) restore(months []*Month) {
 
 // add adds to the usage of one key on one day.
 func (h *history) add(key gang.UsageKey, date time.Time, usage ganginfo.UsageTotals) {
-	if m, ok := h.recordFor(date.Format(monthLayout), key); ok {
-		m.add(date.Day()-1, usage)
-		h.months.Put(monthKey(m.Month, m.UsageKey), &m)
-	}
+	m := h.recordFor(date.Format(monthLayout), withoutHost(key))
+	m.add(date.Day()-1, usage)
+	h.months.Put(monthKey(m.Month, m.UsageKey), &m)
 }
 
-// recordFor returns a copy of the Month to which a charge is added, which may be a new one. It returns false if the
-// history is full.
-func (h *history) recordFor(month string, key gang.UsageKey) (Month, bool) {
+// recordFor returns a copy of the Month to which a charge is added, which may be a new one.
+func (h *history) recordFor(month string, key gang.UsageKey) Month {
 	if m, ok := h.months.Get(monthKey(month, key)); ok {
-		return *m, true
+		return *m
 	}
 	owner := tenantMonth{key.Tenant, month}
 	switch {
-	case key.Submitter != Other && h.reached(submitterLimit, owner):
+	case key.Submitter != Other && h.counts[owner] >= submitterLimit:
 		key.Submitter = Other
 		key.User = ""
 		return h.recordFor(month, key)
-	case key.Model != Other && h.reached(modelLimit, owner):
+	case key.Model != Other && h.counts[owner] >= modelLimit:
 		key.Model = Other
 		return h.recordFor(month, key)
-	case h.months.Len() >= maxMonths:
-		return Month{}, false
 	}
 	h.counts[owner]++
-	return Month{Version: gang.SchemaVersion, Month: month, UsageKey: key}, true
-}
-
-func (h *history) reached(limit recordLimit, owner tenantMonth) bool {
-	return h.counts[owner] >= limit.perTenantMonth || h.months.Len() >= limit.total
+	return Month{Version: gang.SchemaVersion, Month: month, UsageKey: key}
 }
 
 // expire deletes old months, and all months of tenants that are gone.

@@ -136,7 +136,7 @@ func (g *grouping) addUncharged(u *Use) {
 	for date, usage := range u.days() {
 		if d := &g.month(date.Format(monthLayout))[date.Day()-1]; d.selected {
 			usage.UnchargedMillis = usage.GPUMillis
-			g.row(d.period, u.UsageKey).Add(usage)
+			g.row(d.period, withoutHost(u.UsageKey)).Add(usage)
 			d.heldMillis += usage.GPUMillis
 		}
 	}

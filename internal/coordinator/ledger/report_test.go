@@ -131,7 +131,7 @@ func TestReport_AddsUpToTheAccounts(t *testing.T) {
 func TestCharge_GroupsExcessSubmittersAndThenModels(t *testing.T) {
 	l := New(new(writeset.Set), time.Hour)
 	u := Use{UsageKey: acme, GPUs: 1, From: newYear, Until: newYear.Add(time.Millisecond)}
-	for i := range modelLimit.perTenantMonth + 50 {
+	for i := range modelLimit + 50 {
 		u.Model = fmt.Sprint("model-", i)
 		u.User = fmt.Sprint("user-", i)
 		l.Charge(u)
@@ -140,13 +140,47 @@ func TestCharge_GroupsExcessSubmittersAndThenModels(t *testing.T) {
 	l.Charge(u)
 	snapshot := l.Snapshot(u.Until, nil)
 	byModel, _ := snapshot.Report(ganginfo.UsageQuery{ByTenant: true, ByModel: true})
-	if first := byModel.Rows[0]; len(byModel.Rows) != modelLimit.perTenantMonth+2 || first.Model != Other || first.GPUMillis != 50 {
+	if first := byModel.Rows[0]; len(byModel.Rows) != modelLimit+2 || first.Model != Other || first.GPUMillis != 50 {
 		t.Errorf("got %d rows, starting with %+v; want the 50 last models in one row", len(byModel.Rows), first)
 	}
 	bySubmitter, _ := snapshot.Report(ganginfo.UsageQuery{ByTenant: true, BySubmitter: true})
-	other, neighbor := bySubmitter.Rows[submitterLimit.perTenantMonth], bySubmitter.Rows[submitterLimit.perTenantMonth+1]
+	other, neighbor := bySubmitter.Rows[submitterLimit], bySubmitter.Rows[submitterLimit+1]
 	if other.Submitter != Other || other.GPUMillis != 250 || neighbor.User != u.User {
 		t.Errorf("the last rows are %+v and %+v; want the 250 last submitters, and the other tenant's own", other, neighbor)
+	}
+}
+
+func TestCharge_GivesALoginOneRecordOnAllHosts(t *testing.T) {
+	l := New(new(writeset.Set), time.Hour)
+	u := Use{UsageKey: acme, GPUs: 1, From: newYear, Until: newYear.Add(time.Millisecond)}
+	for i := range 2000 {
+		u.User = fmt.Sprint("ci@pod-", i)
+		l.Charge(u)
+	}
+	report, err := l.Snapshot(u.Until, []Use{u}).Report(ganginfo.UsageQuery{BySubmitter: true})
+	if err != nil || len(report.Rows) != 1 {
+		t.Fatalf("got %d rows and error %v, want one row", len(report.Rows), err)
+	}
+	if row := report.Rows[0]; row.User != "ci" || row.GPUMillis != 2001 {
+		t.Errorf("got %+v, want the user ci with 2,000 ended gangs and a running one", row)
+	}
+}
+
+func TestCharge_KeepsATenantsDetailsWhateverOthersStore(t *testing.T) {
+	l := New(new(writeset.Set), time.Hour)
+	u := Use{UsageKey: acme, GPUs: 1, From: newYear, Until: newYear.Add(time.Millisecond)}
+	for i := range 110 * 1000 {
+		u.Tenant = fmt.Sprint("busy-", i/1000)
+		u.User = fmt.Sprint("user-", i)
+		l.Charge(u)
+	}
+	u.Tenant = "quiet"
+	u.User = "ada"
+	l.Charge(u)
+	query := ganginfo.UsageQuery{Filter: gang.UsageKey{Tenant: "quiet"}, ByModel: true, BySubmitter: true}
+	report, err := l.Snapshot(u.Until, nil).Report(query)
+	if err != nil || len(report.Rows) != 1 || report.Rows[0].UsageKey != (gang.UsageKey{Model: "wan", User: "ada"}) {
+		t.Errorf("got %+v and error %v, want ada's use of wan", report.Rows, err)
 	}
 }
 
