@@ -78,6 +78,20 @@ func TestAttempts_AreRecordedWithoutAllocations(t *testing.T) {
 	}
 }
 
+// A replay needs the time after the gang has been requeued, which replaces Times.Queued.
+func TestAttempts_KeepTheEndOfTheirBackoff(t *testing.T) {
+	w := readyWorld(t, 32, 2, 2)
+	id := w.submit(simSpec(8, 8))
+	lane := w.core.gangs.Get(id).Members()[0].Lane
+	w.calls = map[string][]msg.Action{}
+	w.send(msg.LaneOpened{Lane: lane, Err: errors.New("no quota")})
+	want := gang.Millis(w.now.Add(failure.NomadPause))
+	w.wantSuccessInAttempt(id, 2)
+	if attempts := w.core.gangs.Get(id).Record().Attempts; attempts[0].Queued != 0 || attempts[1].Queued != want {
+		t.Errorf("attempts = %+v, want only the second to have been queued, at %d", attempts, want)
+	}
+}
+
 // No lane can be opened during a Nomad outage. That spends none of a gang's retries, and attempts are rate-limited.
 func TestNomadOutage_SpendsNoRetry(t *testing.T) {
 	w := readyWorld(t, 34, 2, 2)

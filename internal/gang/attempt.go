@@ -17,7 +17,9 @@ const (
 // ran. Times are in Unix milliseconds.
 type Attempt struct {
 	// N is the attempt's number, from 1.
-	N       int   `json:"n"`
+	N int `json:"n"`
+	// Queued is the attempt's Times.Queued. Releases up to 0.5 did not store it.
+	Queued  int64 `json:"queued,omitempty"`
 	Decided int64 `json:"decided"`
 	// Started is when all members had been ordered to run, or 0 if that never happened.
 	Started int64 `json:"started,omitempty"`

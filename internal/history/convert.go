@@ -77,10 +77,13 @@ func specOf(s *ganginfo.Status) *gang.Spec {
 	return &gang.Spec{Template: s.Template, GPUs: s.GPUs, GPUsPerNode: s.PerNode}
 }
 
-// arrival returns when a gang was first free to start. The end of a hold is known only until the gang is requeued.
+// arrival returns when a gang was first free to start. The end of a hold is forgotten with the first attempt.
 func arrival(r *gang.Record) int64 {
-	if r.Attempt == 0 || r.Attempt == 1 && r.Times.Decided != 0 {
+	switch {
+	case r.Attempt == 0 || r.Attempt == 1 && r.Times.Decided != 0:
 		return max(r.EligibleSince(), r.Times.Queued)
+	case len(r.Attempts) > 0 && r.Attempts[0].N == 1:
+		return max(r.EligibleSince(), r.Attempts[0].Queued)
 	}
 	return r.EligibleSince()
 }
@@ -202,10 +205,7 @@ func (c *Converter) measure(g *Gang, r *gang.Record, spans []span) {
 	gpuMillis := r.GPUMillis
 	queued := g.Arrived
 	for _, s := range spans {
-		if s.placed == r.Times.Decided {
-			queued = max(queued, r.Times.Queued) // excludes a backoff or a pause
-		}
-		m.Waited += c.inPeriod(queued, s.placed)
+		m.Waited += c.inPeriod(max(queued, s.queued), s.placed)
 		queued = s.released
 		if s.open {
 			gpuMillis += s.gpuMillis()
@@ -216,8 +216,9 @@ func (c *Converter) measure(g *Gang, r *gang.Record, spans []span) {
 		}
 		g.RunningAtStart = g.RunningAtStart || s.placed < c.from
 		g.Nodes = append(g.Nodes, s.nodes...)
-		m.Loading += float64(s.gpus) * c.inPeriod(s.placed, s.started).Seconds()
-		m.Lost += float64(s.gpus) * c.inPeriod(s.stopped-s.lost, s.stopped).Seconds()
+		working := c.inPeriod(s.work.From, s.work.Until)
+		m.Loading += float64(s.gpus) * (c.inPeriod(s.placed, s.released) - working).Seconds()
+		m.Lost += float64(s.gpus) * min(c.inPeriod(s.stopped-s.lost, s.stopped), working).Seconds()
 		m.Preemptions += s.preemptions
 	}
 	if g.Partial && r.Times.Decided == 0 {

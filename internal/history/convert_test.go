@@ -81,7 +81,7 @@ func TestGang_SeparatesWorkFromWhatTheClusterAdded(t *testing.T) {
 			outcome{work: 100 * second, Measured: Measured{Waited: 30 * second, Held: 320, Loading: 40, Lost: 80, Preemptions: 1}}},
 		{"preempted after a save of 5s", 0,
 			with(status(gang.Succeeded, preempted(attempt(0, 10, 50), 0), attempt(80, 90, 150)), func(s *ganginfo.Status) { s.GPUMillis += 10_000 }),
-			outcome{work: 100 * second, Measured: Measured{Waited: 25 * second, Held: 250, Loading: 40, Preemptions: 1}}},
+			outcome{work: 100 * second, Measured: Measured{Waited: 25 * second, Held: 250, Loading: 50, Preemptions: 1}}},
 		{"failed twice", 0, status(gang.Failed, attempt(0, 10, 20), attempt(20, 30, 40)),
 			outcome{work: 30 * second, Measured: Measured{Held: 80, Loading: 40}}},
 		{"on GPUs of half the speed", 0,
@@ -110,12 +110,46 @@ func TestGang_SeparatesWorkFromWhatTheClusterAdded(t *testing.T) {
 			outcome{partial: true, Measured: Measured{Waited: 70 * second}}},
 		{"released from a hold", 0, with(status(gang.Succeeded, attempt(500, 500, 600)), func(s *ganginfo.Status) { s.Times.Queued = at(498) }),
 			outcome{work: 100 * second, Measured: Measured{Waited: 2 * second, Held: 200}}},
+		{"released from a hold, preempted, and paused", 0,
+			with(status(gang.Succeeded, preempted(attempt(500, 500, 550), 0), preempted(attempt(800, 800, 820), 0), attempt(830, 830, 860)), func(s *ganginfo.Status) {
+				s.Attempts[0].Queued = at(498)
+				s.Attempts[1].Queued = at(797)
+			}),
+			outcome{work: 100 * second, Measured: Measured{Waited: (2 + 3 + 10) * second, Held: 200, Preemptions: 2}}},
+		{"failed, and restored for 5s", 0,
+			with(status(gang.Succeeded, attempt(0, 10, 50), attempt(50, 60, 100)), func(s *ganginfo.Status) {
+				s.Attempts[0].LostGPUMillis = 2 * 15_000
+				s.Attempts[1].Restored = at(65)
+			}),
+			outcome{work: 90 * second, Measured: Measured{Held: 200, Loading: 50, Lost: 30}}},
+		{"cancelled while it ran", 0,
+			with(status(gang.Cancelled, attempt(0, 10, 50)), func(s *ganginfo.Status) { s.Attempts[0].LostGPUMillis = 2 * 50_000 }),
+			outcome{work: 40 * second, Measured: Measured{Held: 100, Loading: 20}}},
 		{"running when the period began", 45, status(gang.Succeeded, attempt(5, 15, 115)),
 			outcome{work: 100 * second, done: 30 * second, running: true, Measured: Measured{Held: 140}}},
 	} {
 		g := testConverter(c.from).Gang(c.gang)
 		if got := (outcome{g.Work, g.Done, g.Partial, g.RunningAtStart, g.Measured}); got != c.want {
 			t.Errorf("%s:\n got %+v\nwant %+v", c.name, got, c.want)
+		}
+	}
+}
+
+func TestGang_ArrivesAtItsReleaseAlsoIfItWasPreempted(t *testing.T) {
+	s := status(gang.Succeeded, preempted(attempt(500, 500, 550), 0), attempt(560, 560, 610))
+	s.Attempts[0].Queued = at(498)
+	if g := testConverter(0).Gang(s); g.Arrived != at(498) {
+		t.Errorf("the gang arrived at %d, want %d", g.Arrived, at(498))
+	}
+}
+
+func TestGang_WorkExcludesWhatVacatingANodeDestroyed(t *testing.T) {
+	for _, cause := range []string{"drained", "maintenance", "spot", "reserved"} {
+		s := status(gang.Succeeded, preempted(attempt(0, 10, 50), 50), attempt(80, 90, 190))
+		s.Attempts[0].Cause = cause
+		g := testConverter(0).Gang(s)
+		if g.Work != 100*time.Second || g.Measured.Lost != 80 || g.Measured.Preemptions != 0 {
+			t.Errorf("%s: got %s of work and %+v, want 100s, 80 GPU-s lost and no preemption", cause, g.Work, g.Measured)
 		}
 	}
 }

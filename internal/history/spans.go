@@ -14,10 +14,17 @@ type span struct {
 	placed, started, stopped, released int64
 	gpus                               int
 	nodes                              []string
-	// displaced means that the scheduler stopped the attempt. A replay makes such decisions itself.
+	// queued is when the attempt began to wait for GPUs, after any hold, pause or backoff. It is 0 if the gang has
+	// waited since it was accepted, or if the time is unknown.
+	queued int64
+	// work is the part of the span in which the gang advanced, as usage reports count it.
+	work gang.Work
+	// displaced means that the scheduler stopped the attempt, for another gang or to vacate a node. What that cost is
+	// no part of the gang's work.
 	displaced   bool
 	preemptions int
-	// lost is the run time before stopped that a displaced attempt did not save.
+	// lost is the run time before stopped that the attempt did not save. It is 0 if the gang succeeded or was cancelled
+	// in this attempt.
 	lost int64
 	// open means that the attempt still holds its GPUs, and has not been charged for them.
 	open bool
@@ -36,10 +43,11 @@ func spansOf(r *gang.Record, now int64) []span {
 	}
 	addReleaseTimes(r, spans, now)
 	if r.State.Placed() && r.EndedAttempt() == nil && r.Times.Decided != 0 {
-		current := span{placed: r.Times.Decided, gpus: r.Size(), open: true}
+		current := span{queued: r.Times.Queued, placed: r.Times.Decided, gpus: r.Size(), open: true}
 		current.stopped = max(now, r.Times.Decided, r.Times.Started)
 		current.released = current.stopped
 		current.started = cmp.Or(r.Times.Started, current.stopped)
+		current.work, _ = r.Work(r.Attempt)
 		for _, m := range r.Members {
 			current.nodes = append(current.nodes, m.Node)
 		}
@@ -50,6 +58,12 @@ func spansOf(r *gang.Record, now int64) []span {
 
 func endedSpan(r *gang.Record, a *gang.Attempt) span {
 	s := span{placed: cmp.Or(a.Decided, a.Ended), started: cmp.Or(a.Started, a.Ended), stopped: a.Ended, released: a.Ended, gpus: sizeOf(r, a)}
+	s.work, _ = r.Work(a.N)
+	s.queued = a.Queued
+	isCurrent := a.N == r.Attempt && r.Times.Decided != 0
+	if isCurrent { // releases up to 0.5 stored the time only here
+		s.queued = r.Times.Queued
+	}
 	for _, m := range a.Members {
 		s.nodes = append(s.nodes, m.Node)
 	}
@@ -57,10 +71,10 @@ func endedSpan(r *gang.Record, a *gang.Attempt) span {
 	case scheduler.Preempted, scheduler.Moved:
 		s.displaced = true
 		s.preemptions = 1
-	case scheduler.Resized:
+	case scheduler.Resized, scheduler.Drained, scheduler.Maintained, scheduler.Spot, scheduler.Reserved:
 		s.displaced = true
 	}
-	if s.displaced {
+	if s.displaced || !isCurrent || r.State == gang.Failed {
 		s.lost = min(a.LostGPUMillis/int64(s.gpus), s.stopped-s.started)
 	}
 	return s
@@ -94,6 +108,7 @@ func forgottenSpan(r *gang.Record, recorded []span) span {
 	s := span{stopped: next.placed, released: next.placed, gpus: next.gpus, displaced: next.displaced}
 	s.placed = min(max(s.stopped-gpuMillis/int64(s.gpus), r.EligibleSince()), s.stopped)
 	s.started = max(s.stopped-max(run, 0), s.placed)
+	s.work = gang.Work{From: s.started, Until: s.stopped}
 	s.preemptions = next.preemptions * (r.Attempts[0].N - 1)
 	if s.displaced && r.Attempts[0].SavedStep == 0 {
 		s.lost = s.stopped - s.started

@@ -205,6 +205,7 @@ func (t *Table) countRun(g *Gang) {
 // lane that caused the end, or nil; it is listed first.
 func (t *Table) RecordAttempt(g *Gang, why string, culprit *lanes.Lane) {
 	a := gang.Attempt{N: g.rec.Attempt, Decided: g.rec.Times.Decided, Started: g.rec.Times.Started, Ended: g.endedAt(t.step.Now()), Why: why}
+	a.Queued = g.rec.Times.Queued
 	a.WrongFrom = g.wrongFrom
 	a.Failure = string(g.failure)
 	a.Party = g.failure.Verdict().Party
