@@ -45,9 +45,12 @@ func (c *comparison) warnings(modelsWithoutLoadTime []string) []string {
 	}
 	out := trace.LoadTimeWarning(modelsWithoutLoadTime, "the agent's configuration")
 	measured := c.Measured.Wait.Mean
-	if math.Abs(c.Replayed.Wait.Mean-measured) > max(maxWaitError*measured, maxWaitErrorSeconds) || c.Replayed.Rejected > 0 {
+	if math.Abs(c.Replayed.Wait.Mean-measured) > max(maxWaitError*measured, maxWaitErrorSeconds) {
 		out = append(out, "Warning: the replay does not match what was measured. It has today's nodes and policy, and no outages,\n"+
 			"maintenance or budgets. Choose a -since in which those did not change.")
+	}
+	if rejected := c.Replayed.Rejected; rejected > 0 {
+		out = append(out, "Warning: the replay leaves out "+display.Count(rejected, "gang")+" that today's nodes and policy would reject.")
 	}
 	return out
 }
