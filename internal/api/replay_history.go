@@ -3,7 +3,9 @@ package api
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/api/rest"
@@ -34,13 +36,24 @@ func (s *Server) exportHistory(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	out := startJSONLines(w)
+	endedEarlier := func(g ganginfo.Status) bool { return g.State.Terminal() && g.Times.Ended < start.UnixMilli() }
+	recent := slices.DeleteFunc(slices.Concat(unfinished, finished), endedEarlier)
+	covers := func(hour time.Time) bool { return hour.Add(time.Hour).After(start) }
+	out := startJSONLines(w) // counting can outlast a forwarding agent's timeout for the header, so a refusal is a line
+	archived, err := s.archive.Count(ctx, covers, history.MaxGangs)
+	if err != nil {
+		s.abortExport(r, err)
+	}
+	if len(recent)+archived > history.MaxGangs {
+		refusal := fmt.Sprintf("the period has more than %d gangs, which is the limit of a replay: choose a shorter -since", history.MaxGangs)
+		_ = out.Encode(history.Line{Refusal: refusal}) // the client may have disconnected
+		return nil
+	}
 	if out.Encode(history.Line{Setup: &setup}) != nil {
 		return nil // the client has disconnected
 	}
 	converter := history.NewConverter(&setup, start)
-	covers := func(hour time.Time) bool { return hour.Add(time.Hour).After(start) }
-	s.streamGangs(ctx, w, r, append(unfinished, finished...), covers, func(g *ganginfo.Status) error {
+	s.streamGangs(ctx, w, r, recent, covers, func(g *ganginfo.Status) error {
 		return encodeAll(out, converter.Lines(g))
 	})
 	return nil

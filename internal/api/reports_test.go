@@ -42,6 +42,8 @@ func (f fakeReports) Scan(ctx context.Context, _ func(time.Time) bool, visit fun
 	return errors.Join(visit(gangs[0]), visit(gangs[1]), f.scanError)
 }
 
+func (fakeReports) Count(context.Context, func(time.Time) bool, int) (int, error) { return 2, nil }
+
 func TestReports_HideOtherTenants(t *testing.T) {
 	a := newSecuredAgentWith(t, Options{Reports: fakeReports{}, Archive: fakeReports{}})
 	for _, r := range [][3]string{{"GET", "/v1/usage/gpu"}, {"GET", "/v1/usage/trace"}, {"POST", "/v1/gangs/plan", seaJSON}} {

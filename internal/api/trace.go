@@ -24,6 +24,8 @@ const (
 type Archive interface {
 	// Scan calls visit with one gang at a time. It selects the gangs that ended in an hour for which covers returns true.
 	Scan(ctx context.Context, covers func(hour time.Time) bool, visit func(ganginfo.Status) error) error
+	// Count returns an upper bound on the number of gangs that Scan would visit. It may stop once that exceeds limit.
+	Count(ctx context.Context, covers func(hour time.Time) bool, limit int) (int, error)
 }
 
 // exportTrace streams the finished gangs as JSON lines. It reads Consul before the archive, so it cannot miss a gang
@@ -85,10 +87,15 @@ func (s *Server) streamGangs(ctx context.Context, w http.ResponseWriter, r *http
 		return send(&g)
 	})
 	if err != nil {
-		s.log.Warn("trace export failed", "id", r.Header.Get(requestIDHeader), "error", err)
-		panic(http.ErrAbortHandler) // after a clean end, the client would take the trace for complete
+		s.abortExport(r, err)
 	}
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout)) // the last write may have been long ago, so its deadline may have passed
+}
+
+// abortExport breaks the connection, and does not return. After a clean end, the client would take the export for complete.
+func (s *Server) abortExport(r *http.Request, err error) {
+	s.log.Warn("trace export failed", "id", r.Header.Get(requestIDHeader), "error", err)
+	panic(http.ErrAbortHandler)
 }
 
 // organizationFilter returns a function that reports whether a tenant has been charged as a part of the organization.

@@ -65,6 +65,8 @@ func (testReports) Scan(_ context.Context, _ func(time.Time) bool, visit func(ga
 	return visit(g)
 }
 
+func (testReports) Count(context.Context, func(time.Time) bool, int) (int, error) { return 1, nil }
+
 func (testReports) Plan(_ context.Context, specs []gang.Spec) (client.Plan, error) {
 	if specs[0].GPUs > 16 {
 		return client.Plan{}, gang.NameRefused(specs[0].Name, gang.RefuseField("gpus", "the cluster has 16"))

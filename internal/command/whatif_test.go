@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -113,6 +114,35 @@ func TestWhatIf_WarnsOfUnknownLoadTimesAndOfAMismatch(t *testing.T) {
 	code, _, warnings := runCLI(t.Context(), s)
 	if code != exit.OK || !strings.Contains(warnings, "too low: ltx.") || !strings.Contains(warnings, "does not match what was measured") {
 		t.Errorf("exit %d: %s", code, warnings)
+	}
+}
+
+// countedArchive has a number of gangs, and notes whether they were read.
+type countedArchive struct {
+	gangs   int
+	scanned atomic.Bool
+}
+
+func (a *countedArchive) Count(context.Context, func(time.Time) bool, int) (int, error) {
+	return a.gangs, nil
+}
+
+func (a *countedArchive) Scan(context.Context, func(time.Time) bool, func(ganginfo.Status) error) error {
+	a.scanned.Store(true)
+	return nil
+}
+
+func TestWhatIf_RefusesTooManyGangsBeforeReadingThem(t *testing.T) {
+	for gangs, wantRefusal := range map[int]bool{200_000: false, 200_001: true} {
+		c := threeClips(t)
+		archive := &countedArchive{gangs: gangs - len(c.finished)}
+		s := c.serve(t, archive)
+		s.args = []string{"whatif"}
+		code, _, errOut := runCLI(t.Context(), s)
+		refused := code == exit.Refused && strings.Contains(errOut, "shorter -since")
+		if refused != wantRefusal || archive.scanned.Load() == wantRefusal {
+			t.Errorf("%d gangs: exit %d, archive read: %t: %s", gangs, code, archive.scanned.Load(), errOut)
+		}
 	}
 }
 

@@ -14,12 +14,18 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
+// MaxGangs limits a history, because each archived gang takes a read of the blob store, and a replay holds all gangs
+// in memory. It equals the simulator's default limit on the jobs of a trace.
+const MaxGangs = 200_000
+
 // Line is one line of an exported history, and has one of its fields set. The Setup comes first. A node set precedes
 // the gangs that name it.
 type Line struct {
 	Setup *Setup              `json:"setup,omitempty"`
 	Set   *cluster.SubsetSpec `json:"set,omitempty"`
 	Gang  *Gang               `json:"gang,omitempty"`
+	// Refusal says why the period cannot be exported. Such a line is the only one.
+	Refusal string `json:"refusal,omitempty"`
 }
 
 // Setup is the nodes and the policy that a cluster has now, and the times that it has learned.
@@ -62,8 +68,8 @@ type Gang struct {
 	// State is the gang's state at the end of the period. Ended is 0 unless that is terminal.
 	State gang.State `json:"state"`
 	Ended int64      `json:"ended,omitempty"`
-	// Work is the gang's run time at its preferred size and speed 1, less what preemptions made it repeat. It includes
-	// failed attempts, which more nodes would not have prevented. Done is the part before the period.
+	// Work is the gang's run time at its preferred size and speed 1, less what the scheduler's stops made it repeat. It
+	// includes failed attempts, which more nodes would not have prevented. Done is the part before the period.
 	Work time.Duration `json:"work_ns,omitempty"`
 	Done time.Duration `json:"done_ns,omitempty"`
 	// Partial means that the gang needed more than Work: it is unfinished, or it was cancelled in the queue.
@@ -98,8 +104,8 @@ type Startup struct {
 type Measured struct {
 	// Waited is the time in the queue, before the first start and between attempts.
 	Waited time.Duration `json:"waited_ns,omitempty"`
-	// Held is the GPU time, in GPU-seconds. Loading is the part before the attempts ran, and Lost is the part that
-	// preemptions destroyed.
+	// Held is the GPU time, in GPU-seconds. As in usage reports, Loading is the part spent loading, restoring or
+	// stopping, and Lost is the part that stops and failures destroyed.
 	Held        float64 `json:"held_gpu_s,omitempty"`
 	Loading     float64 `json:"loading_gpu_s,omitempty"`
 	Lost        float64 `json:"lost_gpu_s,omitempty"`

@@ -38,6 +38,8 @@ func Read(in io.Reader, start time.Time) (*History, error) {
 			return h, nil
 		case err != nil:
 			return nil, fmt.Errorf("the history is incomplete (see the leader's log): %w", err)
+		case line.Refusal != "":
+			return nil, errors.New(line.Refusal)
 		case line.Setup != nil:
 			h.Setup = *line.Setup
 		case line.Set != nil:

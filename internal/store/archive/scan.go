@@ -25,6 +25,19 @@ func (a *Archive) Scan(ctx context.Context, covers func(hour time.Time) bool, vi
 	return err
 }
 
+// Count returns an upper bound on the number of gangs that Scan would visit. It lists keys, and reads no record. It
+// stops after the hour in which the count exceeds limit.
+func (a *Archive) Count(ctx context.Context, covers func(hour time.Time) bool, limit int) (int, error) {
+	count := 0
+	hours, err := a.collection().hours(ctx)
+	for i := 0; err == nil && i < len(hours) && count <= limit; i++ {
+		if covers(hours[i]) {
+			err = a.collection().walkHour(ctx, hours[i].Format(hourFormat), func(string) { count++ })
+		}
+	}
+	return count, err
+}
+
 func (a *Archive) scanHour(ctx context.Context, hour time.Time, visit func(ganginfo.Status) error) error {
 	var visiting sync.Mutex
 	group, ctx := errgroup.WithContext(ctx)

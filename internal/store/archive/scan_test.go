@@ -36,3 +36,20 @@ func TestScan_VisitsEachGangInSelectedHoursOnce(t *testing.T) {
 		t.Errorf("Scan visited %v, want [sea lake]", got)
 	}
 }
+
+func TestCount_CountsSelectedHoursUntilTheLimitIsExceeded(t *testing.T) {
+	a := openArchive(t)
+	noon := time.Date(2027, 1, 1, 12, 0, 0, 0, time.UTC)
+	for hour, name := range []string{"early", "sea", "lake", "pond"} {
+		g := a.newGangWithResult(t, name, noon.Add(time.Duration(hour)*time.Hour), name)
+		if err := a.Keep(t.Context(), g); err != nil {
+			t.Fatal(err)
+		}
+	}
+	isAfterNoon := func(hour time.Time) bool { return hour.After(noon) }
+	for limit, want := range map[int]int{10: 3, 1: 2} {
+		if got, err := a.Count(t.Context(), isAfterNoon, limit); err != nil || got != want {
+			t.Errorf("Count with the limit %d returned %d, %v; want %d", limit, got, err, want)
+		}
+	}
+}
