@@ -48,7 +48,8 @@ type Loss struct {
 }
 
 // Losses returns what the current attempt has done since its last checkpoint, once it has ended. Members that released
-// their GPUs early count only until the first of them did.
+// their GPUs early count only until the first of them did. The result is an upper bound for a program that keeps
+// its own checkpoints, because the record has none of them.
 func (r *Record) Losses() (losses []Loss) {
 	unsaved, _ := r.Work(r.Attempt)
 	if unsaved.Ongoing() {

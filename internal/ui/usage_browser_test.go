@@ -130,6 +130,7 @@ func TestConsole_ChartsUsage(t *testing.T) {
 		usageCells(3, "Idle|2,000.00|20%||||"),
 		usageCells(5, "Total|10,000.00|100%|6,000.00|500.00|300.00|1,000.00"),
 		uitest.Shows(".figures", "60%"), uitest.Shows("[data-key=Usage]", "From 2027-01-23 00:00 to 2027-01-30 12:00 UTC"), columns(8))
+	step("lost-time", uitest.Shows("[data-key=Usage] footer", "an upper bound for programs that keep their own"))
 	const secondDay = `document.querySelector("[data-key='2027-01-24'] .usage-column")`
 	step("bars",
 		uitest.Until(secondDay+`.ariaLabel === "Jan 24: Useful 780.00, Loading 70.00, Lost 40.00, Idle 360.00, Unavailable 30.00 GPU-hours"`),

@@ -66,7 +66,7 @@ func (cmd *UsageCommand) Flags(t *terminal.Terminal, flags *flag.FlagSet) {
 	flags.BoolVar(&cmd.asJSON, "json", false, "Print the API response as JSON.")
 	flags.BoolVar(&cmd.asCSV, "csv", false, "Print CSV, without a total row. An apostrophe precedes a name that a spreadsheet\nwould take for a formula, number or date.")
 	flags.BoolVar(&cmd.withUtilization, "utilization", false, "With -csv, add the columns utilization_percent and measured_gpu_ms.")
-	flags.BoolVar(&cmd.withSplit, "split", false, "With -csv, add the columns useful_ms, loading_ms, lost_ms, unknown_ms, idle_ms and\nunavailable_ms. Only an extra row for each period has the last two.")
+	flags.BoolVar(&cmd.withSplit, "split", false, "With -csv, add the columns useful_ms, loading_ms, lost_ms, unknown_ms, idle_ms,\nunavailable_ms and uncharged_gpu_ms, which is the time of running attempts. Idle and\nunavailable time is in an extra row for each period.")
 	flags.BoolVar(&cmd.asTrace, "trace", false, "Print the gangs that finished on these days, as CSV for gangd trace. It has no\ndependencies, topology or elastic sizes. The export fails after an hour.")
 }
 

@@ -33,7 +33,7 @@ func (c csvColumns) header() []string {
 		header = append(header, "submitter", "user")
 	}
 	if c.split {
-		header = append(header, "useful_ms", "loading_ms", "lost_ms", "unknown_ms", "idle_ms", "unavailable_ms")
+		header = append(header, "useful_ms", "loading_ms", "lost_ms", "unknown_ms", "idle_ms", "unavailable_ms", "uncharged_gpu_ms")
 	}
 	return header
 }
@@ -62,7 +62,7 @@ func (c csvColumns) cells(r client.GPUUsageRow, unused client.UnusedGPUTime) []s
 			s = &client.GPUTimeSplit{UnknownMillis: r.GPUMillis}
 		}
 		cells = append(cells, integer(s.UsefulMillis), integer(s.LoadingMillis), integer(s.LostMillis), integer(s.UnknownMillis))
-		cells = append(cells, integer(unused.IdleMillis), integer(unused.UnavailableMillis))
+		cells = append(cells, integer(unused.IdleMillis), integer(unused.UnavailableMillis), integer(r.UnchargedGPUMillis))
 	}
 	return cells
 }

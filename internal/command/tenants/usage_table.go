@@ -194,6 +194,9 @@ func (u usageTable) summary() (lines []string) {
 		add(split.LoadingMillis, "loading")
 		add(split.LostMillis, "lost")
 	}
+	if split.LostMillis > 0 {
+		lines = append(lines, "Lost is work since the last checkpoint that gangd saw: an upper bound for programs that keep their own.")
+	}
 	if split.UnknownMillis > 0 {
 		add(split.UnknownMillis, "without a split")
 		lines = append(lines, "Time without a split was stored with no record of how it was spent, as releases before 0.6 did.")

@@ -76,9 +76,10 @@ function shareFigures(usage) {
 }
 
 /** @param {API.Usage} usage */
-function coverage({ from_ms: from, until_ms: until, capacity, uncharged_gpu_ms: running }) {
+function coverage({ from_ms: from, until_ms: until, total, capacity, uncharged_gpu_ms: running }) {
   return h("footer", { class: "muted" }, `From ${utcMinute(from)} to ${utcMinute(until)} UTC.`,
     running > 0 && ` Running gangs account for ${hours(running)} of the GPU-hours.`,
+    (total.split?.lost_ms ?? 0) > 0 && " Lost is work since the last checkpoint that gangd saw: an upper bound for programs that keep their own.",
     capacity && capacity.recorded_from_ms > from && ` Idle time is recorded from ${utcMinute(capacity.recorded_from_ms)} UTC on.`);
 }
 
