@@ -13,30 +13,24 @@ import (
 	"github.com/gangd/gangd/internal/ui/uitest"
 )
 
-// preemptedScript waits to be preempted in its first attempt, and fails in its second. Each member leaves files of its own.
+// preemptedScript writes a file that is the same everywhere, and two that differ in each member and attempt.
 const preemptedScript = `
 printf '\033[32mattempt %s\033[0m started\n' "$GANGD_ATTEMPT"
-echo "$GANGD_ATTEMPT $RANK" >log.txt
 echo same >config.txt
+head -c 100 /dev/urandom >log.txt
+head -c 9000000 /dev/urandom >shard
 ln -s log.txt latest
-head -c 9000000 /dev/urandom >"shard-$RANK"
 echo written
-[ "$GANGD_ATTEMPT" = 1 ] && exec sleep 600
-until [ -e "$1" ]; do sleep 0.1; done
-exit 3
+exec sleep 600
 `
 
-// followPreemptedRun compares the console with the CLI for a two-node "gangd run" that is preempted, and then fails.
-// It needs an idle cluster.
+// followPreemptedRun compares the console with the CLI for a two-node "gangd run" that is preempted, and then
+// cancelled. It needs an idle cluster.
 func (c *consoleTest) followPreemptedRun(t *testing.T) {
 	c.unprivilegedUser()
 	c.run("nomad", "job", "run", "-detach", "jobspecs/jobspec/jobspec.nomad.hcl")
-	signals, err := os.MkdirTemp("/var/tmp", "gangd-console-")
-	must(c.t, err)
-	defer os.RemoveAll(signals)
-	must(c.t, os.Chmod(signals, 0o755))
 	owner := newEngineer(t, c.tenant("studio"), fstest.MapFS{"train.sh": {Data: []byte(preemptedScript)}})
-	out, _ := owner.requireRun(0, "-detach", "-name", "victim", "-tier", "background", "-gpus", "16", "-label", "sweep=LR", "--", "sh", "train.sh", signals+"/fail")
+	out, _ := owner.requireRun(0, "-detach", "-name", "victim", "-tier", "background", "-gpus", "16", "-label", "sweep=LR", "--", "sh", "train.sh")
 	id := gang.ID(strings.TrimSpace(out))
 	c.t.Cleanup(func() { _, _ = c.tryRun("gangd", "cancel", string(id)) }) // the gang may have ended
 
@@ -57,8 +51,8 @@ func (c *consoleTest) followPreemptedRun(t *testing.T) {
 	c.compareDownloads(id, "Attempt 1", ".attempt-1.partial", "log.txt.member-1", "-attempt", "1")
 
 	c.do("written", uitest.Shows(".log", "[0] written"), uitest.Shows(".log", "[1] written"))
-	must(c.t, os.WriteFile(signals+"/fail", nil, 0o644))
-	c.awaitState(id, waitTimeout, gang.Failed)
+	c.run("gangd", "cancel", string(id))
+	c.awaitState(id, waitTimeout, gang.Cancelled)
 	c.compareDownloads(id, "Partial output", ".partial", "log.txt.attempt-1.member-1", "-partial")
 	c.compareDownloads(id, "Project", ".project", "train.sh", "-project")
 }
