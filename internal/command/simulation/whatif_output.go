@@ -87,6 +87,9 @@ func (c *comparison) answer(f *whatif.Figures) string {
 	if rejected := f.Rejected - c.Replayed.Rejected; rejected > 0 {
 		text += fmt.Sprintf(" That excludes %s that could not have run at all.", display.Count(rejected, "gang"))
 	}
+	if unfinished := f.Unfinished - c.Replayed.Unfinished; unfinished > 0 {
+		text += fmt.Sprintf(" Waits count only until now, when %s would still be unfinished.", display.Count(unfinished, "more gang"))
+	}
 	return text
 }
 
