@@ -1,6 +1,7 @@
 package compat
 
 import (
+	"encoding/json"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -214,7 +215,15 @@ func TestConfig_RunsReleasedScenario(t *testing.T) {
 }
 
 func TestConfig_KeepsValuesAndDefaults(t *testing.T) {
-	requireValues(t, "config", read(t, previous, "config.json"), configValues(t, upgradedConfigDir(t)))
+	released := decode[map[string]map[string]any](t, read(t, previous, "config.json"))
+	for _, values := range released {
+		for _, name := range removedNames["setting default"] {
+			delete(values, name)
+		}
+	}
+	encoded, err := json.Marshal(released)
+	must(t, err)
+	requireValues(t, "config", string(encoded), configValues(t, upgradedConfigDir(t)))
 }
 
 func TestGoClient_KeepsExportedAPI(t *testing.T) {

@@ -18,6 +18,7 @@ var removedSettings = []string{
 // gangrun.txt or client.txt. Empty the lists when you record a release.
 var removedNames = map[string][]string{
 	"plugin setting":     {"lane_namespace", "partial_output_max_mib"},
+	"setting default":    {"fairness.reclaim"},
 	"Terraform variable": {"node_timeout"},
 	"Terraform default":  {"auth"},
 	"gangrun name":       {"GANGRUN_COMPARE_MIB"},

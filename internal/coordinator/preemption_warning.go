@@ -38,7 +38,7 @@ func (st *stopper) warnOfLoss(g *gangs.Gang, d scheduler.Stop, mode scheduler.Mo
 	// Tenants read this text, so it does not name the preemptor.
 	warning := fmt.Sprintf("attempt %d lost %s of work to a preemption, and the gang may never finish while the cluster is busy; to protect it, %s",
 		g.Attempt(), wholeMinutes(lost), strings.Join(st.lossRemedies(g, preemptor), ", or "))
-	if d.OnLoan && st.exceedsEstimate(g) {
+	if preemptor.Tier() == g.Tier() && st.exceedsEstimate(g) {
 		warning += "; also set an accurate estimate, because a gang that runs longer than expected can be preempted by its own tier"
 	}
 	st.gangs.WarnOfPreemption(g, warning)

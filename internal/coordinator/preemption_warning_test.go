@@ -125,8 +125,8 @@ func TestPreemptionWarning_OmitsAGuaranteeAgainstTheSameTenant(t *testing.T) {
 	}
 }
 
-func TestPreemptionWarning_AsksForAnEstimateWithinATier(t *testing.T) {
-	for estimate, want := range map[time.Duration]bool{0: true, 20 * time.Minute: true, 2 * time.Hour: false} {
+func TestPreemptionWarning_AsksToCorrectAnEstimateThatWasTooShort(t *testing.T) {
+	for estimate, want := range map[time.Duration]bool{0: false, 20 * time.Minute: true, 2 * time.Hour: false} {
 		w := readyWorld(t, 30, 2, 2)
 		spec := tierSpec("interactive", 16, 8)
 		spec.Estimate = estimate
