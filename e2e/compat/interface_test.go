@@ -215,10 +215,11 @@ func TestConfig_RunsReleasedScenario(t *testing.T) {
 }
 
 func TestConfig_KeepsValuesAndDefaults(t *testing.T) {
-	released := decode[map[string]map[string]any](t, read(t, previous, "config.json"))
-	for _, values := range released {
+	released := decode[map[string]any](t, read(t, previous, "config.json"))
+	for _, file := range released {
+		agentSettings, _ := file.(map[string]any) // a gang file is a list
 		for _, name := range removedNames["setting default"] {
-			delete(values, name)
+			delete(agentSettings, name)
 		}
 	}
 	encoded, err := json.Marshal(released)
