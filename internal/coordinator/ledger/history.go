@@ -21,6 +21,12 @@ const (
 	modelLimit     = 1200
 )
 
+// A new leader must load all records. Once there are crowdedRecords, the limits are therefore divided by crowdedDivisor.
+const (
+	crowdedRecords = 100_000
+	crowdedDivisor = 20
+)
+
 // withoutHost reduces a key's user from LOGIN@HOST to LOGIN. Otherwise each pod of a CI system would need a record.
 func withoutHost(key gang.UsageKey) gang.UsageKey {
 	key.User, _, _ = strings.Cut(key.User, "@")
@@ -60,12 +66,16 @@ func (h *history) recordFor(month string, key gang.UsageKey) Month {
 		return *m
 	}
 	owner := tenantMonth{key.Tenant, month}
+	divisor := 1
+	if h.months.Len() >= crowdedRecords {
+		divisor = crowdedDivisor
+	}
 	switch {
-	case key.Submitter != Other && h.counts[owner] >= submitterLimit:
+	case key.Submitter != Other && h.counts[owner] >= submitterLimit/divisor:
 		key.Submitter = Other
 		key.User = ""
 		return h.recordFor(month, key)
-	case key.Model != Other && h.counts[owner] >= modelLimit:
+	case key.Model != Other && h.counts[owner] >= modelLimit/divisor:
 		key.Model = Other
 		return h.recordFor(month, key)
 	}

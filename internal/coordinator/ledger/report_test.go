@@ -218,3 +218,17 @@ func TestExpire_KeepsUnconfiguredTenantsForThirteenMonths(t *testing.T) {
 		}
 	}
 }
+
+func TestCharge_KeepsFewerDetailsInACrowdedLedger(t *testing.T) {
+	l := New(new(writeset.Set), time.Hour)
+	u := Use{UsageKey: acme, GPUs: 1, From: newYear, Until: newYear.Add(time.Millisecond)}
+	const charges = 120 * 1000
+	for i := range charges {
+		u.Tenant = fmt.Sprint("busy-", i/1000)
+		u.User = fmt.Sprint("user-", i)
+		l.Charge(u)
+	}
+	if got, want := l.history.months.Len(), 100_000+20*51; got != want {
+		t.Errorf("got %d records, want %d: each of the last 20 tenants has 50 submitters and the others", got, want)
+	}
+}
