@@ -23,6 +23,7 @@ var omitted = map[string]string{
 	"gang.Record.WriteMillis":      "only sets the interval of signals",
 	"gang.Record.Local":            "the newest is served as uploading_checkpoint",
 	"gang.Record.Unannounced":      "only for the next leader",
+	"gang.Attempt.Queued":          "only replays need it",
 	"gang.Attempt.Noticed":         "only limits free retries on spot nodes",
 	"gang.Saved.Unrequested":       "only shortens the next stop",
 	"gang.Derived.DefaultMaxRun":   "only an update needs it",

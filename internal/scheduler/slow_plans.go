@@ -39,17 +39,24 @@ func (p passRunner) overrideSlowPlan(t *state.Tier) bool {
 // override starts a gang on a plan's idle GPUs, or calls the plan off for it. It reports whether it did either.
 func (p passRunner) override(pending *state.Pending, plan *state.Plan, saving []*state.Run) bool {
 	e := p.Engine
-	saved := slices.MaxFunc(saving, func(a, b *state.Run) int { return a.End.Compare(b.End) }).End
-	waitsTooLong := saved.After(state.Later(pending.Arrived, plan.CreatedAt).Add(protect.MaxWait(pending.Tier)))
-	if !waitsTooLong && pending.MinRunTime > saved.Sub(e.Now) {
+	byEnd := func(a, b *state.Run) int { return a.End.Compare(b.End) }
+	// The plan needs some of its GPUs once the first save ends, because a run that moves then restarts.
+	firstSaved := slices.MinFunc(saving, byEnd).End
+	lastSaved := slices.MaxFunc(saving, byEnd).End
+	waitsTooLong := lastSaved.After(state.Later(pending.Arrived, plan.CreatedAt).Add(protect.MaxWait(pending.Tier)))
+	if !waitsTooLong && pending.MinRunTime > firstSaved.Sub(e.Now) {
 		return false
 	}
-	o := p.optionWithout(pending, plan, saving)
+	c := p.chooseWithout(pending, plan, saving)
+	o := c.Best
 	switch {
 	case o == nil || o.Action == place.Wait:
 		return false
-	case o.Action == place.StartNow && o.Target.End <= saved.UnixNano():
-		p.startGang(pending, o.Target, p.phaseOf(pending))
+	case o.Action == place.StartNow && !plan.Reservation(nil).Overlaps(o.Target.Members):
+		return false // The gang has declined those GPUs for reasons of its own.
+	case o.Action == place.StartNow && c.Timing.AssumedEnd(o.Target.End) <= firstSaved.UnixNano():
+		setReservations(e, reservationsAhead(e, pending)) // The gang borrows nothing from itself, or from those behind it.
+		p.startGang(pending, o.Target, c.Phase)
 	case !waitsTooLong:
 		return false
 	case plan.Resizes:
@@ -109,9 +116,9 @@ func (p passRunner) phaseOf(pending *state.Pending) state.Phase {
 	return state.ByShare
 }
 
-// optionWithout returns how a gang with a reservation could start or preempt now if a plan were called off, or nil. It
-// leaves the state as it found it.
-func (p passRunner) optionWithout(pending *state.Pending, plan *state.Plan, saving []*state.Run) *place.Option {
+// chooseWithout finds how a gang with a reservation could start or preempt now if a plan were called off. It leaves the
+// state as it found it.
+func (p passRunner) chooseWithout(pending *state.Pending, plan *state.Plan, saving []*state.Run) *place.Chooser {
 	e := p.Engine
 	reservations := slices.Clone(e.Calendar.All())
 	stops := make([]*Stop, len(saving))
@@ -128,14 +135,23 @@ func (p passRunner) optionWithout(pending *state.Pending, plan *state.Plan, savi
 		setReservations(e, reservations)
 	}()
 
-	ahead := slices.Clone(reservations[:slices.Index(reservations, pending.Reservation)])
+	ahead := reservationsAhead(e, pending)
 	setReservations(e, slices.DeleteFunc(ahead, func(r *reservation.Reservation) bool { return slices.Contains(owners, r.Owner) }))
 	c := place.NewChooser(p.Pass, pending, p.phaseOf(pending))
 	c.Front = true
 	c.MustStart = true
 	c.EachSize(true, place.Anywhere, c.OfferStart)
 	c.EachSize(c.Best == nil && preempt.MaySearch(c), place.Anywhere, func(size placement.Size) { preempt.OfferPreemption(c, size) })
-	return c.Best
+	if c.Best != nil && c.Best.Action == place.StartNow {
+		c.Best.Target = c.Adjust(c.Best.Target)
+	}
+	return c
+}
+
+// reservationsAhead lists the reservations that precede a gang's own.
+func reservationsAhead(e *state.Engine, pending *state.Pending) []*reservation.Reservation {
+	all := e.Calendar.All()
+	return slices.Clone(all[:slices.Index(all, pending.Reservation)])
 }
 
 func setReservations(e *state.Engine, reservations []*reservation.Reservation) {

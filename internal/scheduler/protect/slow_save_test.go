@@ -66,10 +66,18 @@ func TestSlowSave_DraftsUseTheIdleGPUsMeanwhile(t *testing.T) {
 
 func TestSlowSave_GangThatOutlastsItHoldsNoOtherGPUs(t *testing.T) {
 	s := slowTurn(8)
-	s.Gang("session", "green", 1, 11*time.Hour+time.Minute, Day, Interactive, NoEstimate)
+	s.Gang("session", "green", 1, 11*time.Hour+time.Minute, Day, Interactive, Estimate(5*time.Minute))
 	s.Gang("short", "yellow", 1, 14*time.Hour, time.Minute)
 	h := s.Run(t, 15*time.Hour)
 	h.StartsWithin("session", 0)
 	h.StartsWithin("short", 0)
 	h.LosesNothing()
+}
+
+func TestSlowSave_IsCalledOffForAGangWithoutAnEstimate(t *testing.T) {
+	s := slowTurn(8)
+	s.Gang("session", "green", 1, 11*time.Hour+time.Minute, Day, Interactive, NoEstimate)
+	h := s.Run(t, 13*time.Hour)
+	h.StartsWithin("session", 0)
+	h.Stops("red", scheduler.Preempted, 0)
 }
