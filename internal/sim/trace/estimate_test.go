@@ -31,7 +31,7 @@ func TestClassMedian_UsesTheNarrowestClassWithEnoughSamples(t *testing.T) {
 	for i := range 4 {
 		c.Finished(gangOfClass("b", "background", 1, float64(1+i)))
 	}
-	expect("too few gangs have finished", a, 10)
+	expect("too few gangs have finished", a, 0)
 	c.Finished(gangOfClass("b", "background", 1, 100))
 	expect("only gangs of another tier have finished", a, 3)
 	for range 5 {
