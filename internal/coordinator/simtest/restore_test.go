@@ -179,6 +179,11 @@ func (w *world) simulateRestore() (violated string) {
 		still := w.runningAttempts()
 		maps.DeleteFunc(still, func(id gang.ID, attempt int) bool { return before[id] != attempt })
 		w.restore(saved, w.rng.IntN(2) == 0)
+		// An idle leader must notice without a write of its own. The periodic record of capacity takes minutes.
+		w.runFor(time.Minute)
+		if t := w.leader(); t != nil && t.chain.Diverged(w.store.pairs[epochKey], w.store.pairs[headKey]) {
+			w.failf("the leader has not noticed the restore of Consul after a minute")
+		}
 		w.runUntilIdle(10 * time.Minute)
 		for _, id := range slices.Sorted(maps.Keys(still)) {
 			w.counts["runs that survived a restore"]++
