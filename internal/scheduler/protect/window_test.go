@@ -291,3 +291,19 @@ func TestTenantWindow_SlowSaverBorrowsNothingOnALearnedEstimate(t *testing.T) {
 	h.StartsWithin("paper", 0)
 	h.LosesNothing()
 }
+
+func TestMaintenanceWindow_GangWithoutEstimatePrefersOtherNodes(t *testing.T) {
+	for name, estimate := range map[string]string{"no estimate": NoEstimate, "a learned estimate": Learned(time.Hour)} {
+		for serviced, other := range map[string]string{"n-0": "n-1", "n-1": "n-0"} {
+			t.Run(name+" on "+serviced, func(t *testing.T) {
+				s := OnNodes(2)
+				s.Block("maintenance firmware", "from = %q; until = %q; nodes = [%q]", opens, closes, serviced)
+				s.Gang("first", "red", 8, time.Minute, Day, estimate)
+				s.Gang("second", "red", 8, 2*time.Minute, time.Hour, estimate)
+				h := s.Run(t, 2*Day)
+				requireNode(t, h, "first", other)
+				h.StartsWithin("second", 0)
+			})
+		}
+	}
+}

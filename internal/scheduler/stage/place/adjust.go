@@ -12,12 +12,16 @@ import (
 )
 
 // Adjust improves the placement of a start. It moves the gang off a GPU model that other gangs need, toward the nodes
-// that have its checkpoint or are reserved for it, and off its disfavored nodes.
+// that have its checkpoint or are reserved for it, and off the nodes that have a window or that it disfavors.
 func (c *Chooser) Adjust(placed *placement.Result) *placement.Result {
 	if c.Gang.Spec.Warmup {
 		return placed
 	}
-	return c.avoidDisfavored(c.heedTenantWindows(c.nearHome(c.avoidContendedModel(placed))))
+	placed = c.avoidContendedModel(placed)
+	placed = c.nearHome(placed)
+	placed = c.avoidMaintenance(placed)
+	placed = c.heedTenantWindows(placed)
+	return c.avoidDisfavored(placed)
 }
 
 // avoidDisfavored moves a placement off as many disfavored nodes as the free GPUs allow, worst first. It gives up

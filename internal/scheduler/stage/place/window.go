@@ -6,10 +6,22 @@ import (
 
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
+	"github.com/gangd/gangd/internal/scheduler/contract"
 	"github.com/gangd/gangd/internal/scheduler/placement"
 	"github.com/gangd/gangd/internal/scheduler/reservation"
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
+
+// avoidMaintenance moves a start off the nodes that have a maintenance window, if only a guess says that the gang ends
+// before it. The gang stays if no other nodes are free, or else a window next month would keep GPUs idle until then.
+func (c *Chooser) avoidMaintenance(placed *placement.Result) *placement.Result {
+	e := c.Engine
+	if len(e.Windows.Planned) == 0 || c.Phase == state.ByWindow || e.Config.Policy.Checkpoints(c.Gang.Spec) {
+		return placed
+	}
+	end := reservation.After(e.Now.UnixNano(), contract.UnestimatedRun(c.Gang.Spec))
+	return c.moveOff(placed, func(tl *reservation.Timeline) bool { return tl.NextMaintenance() < end })
+}
 
 // heedTenantWindows moves a start onto nodes that will be reserved for the gang's tenant before the gang ends. If that
 // is not possible, it moves the start off the nodes that will be reserved for others.
@@ -21,31 +33,40 @@ func (c *Chooser) heedTenantWindows(placed *placement.Result) *placement.Result 
 	end := reservation.After(placed.End, c.Access.MinHold) // A gang without an estimate may run into any window.
 	standing := func(tl *reservation.Timeline) reservation.Standing { return tl.StandingOf(c.Access.Tenant, end) }
 	holds := e.Calendar.HoldsOf(placed.Members)
-	anyLanes := placed.Size
-	anyLanes.GPU = placed.GPU
-	anyLanes.Warm = ""
-	anyLanes.Parked = false
 
 	notAdmitted := func(h reservation.Hold) bool { return standing(h.Timeline) != reservation.Admitted }
 	if c.Access.Tenant != "" && slices.ContainsFunc(holds, notAdmitted) {
 		reserved := e.Calendar.NodesWhere(func(tl *reservation.Timeline) bool { return standing(tl) == reservation.Admitted })
-		onReserved := anyLanes
-		onReserved.Avoid = e.Placer.RelaxAvoid(anyLanes.Request).Avoid
-		onReserved.Within = append(slices.Clone(anyLanes.Within), reserved)
+		onReserved := onAnyLanes(placed)
+		onReserved.Avoid = e.Placer.RelaxAvoid(onReserved.Request).Avoid
+		onReserved.Within = append(slices.Clone(onReserved.Within), reserved)
 		if e.Placer.Fits(onReserved.Request, cluster.Free) {
 			if other := c.replacement(placed, onReserved); other != nil {
 				return other
 			}
 		}
 	}
+	return c.moveOff(placed, func(tl *reservation.Timeline) bool { return standing(tl) == reservation.Excluded })
+}
 
-	excluded := func(tl *reservation.Timeline) bool { return standing(tl) == reservation.Excluded }
-	if !slices.ContainsFunc(holds, func(h reservation.Hold) bool { return excluded(h.Timeline) }) {
+// moveOff returns a replacement for placed that uses no matching node with a window, or else placed.
+func (c *Chooser) moveOff(placed *placement.Result, match func(*reservation.Timeline) bool) *placement.Result {
+	e := c.Engine
+	if !slices.ContainsFunc(e.Calendar.HoldsOf(placed.Members), func(h reservation.Hold) bool { return match(h.Timeline) }) {
 		return placed
 	}
 	defer e.Cluster.Rollback(e.Cluster.Mark())
-	e.Calendar.HideWindowsWhere(excluded)
-	return cmp.Or(c.replacement(placed, anyLanes), placed)
+	e.Calendar.HideWindowsWhere(match)
+	return cmp.Or(c.replacement(placed, onAnyLanes(placed)), placed)
+}
+
+// onAnyLanes returns a placement's size on the same GPU model, without a restriction to warm or parked lanes.
+func onAnyLanes(placed *placement.Result) placement.Size {
+	size := placed.Size
+	size.GPU = placed.GPU
+	size.Warm = ""
+	size.Parked = false
+	return size
 }
 
 // replacement returns a placement at a size that can replace placed without a longer startup, an eviction of weights
