@@ -52,7 +52,7 @@ func (p passRunner) override(pending *state.Pending, plan *state.Plan, saving []
 	switch {
 	case o == nil || o.Action == place.Wait:
 		return false
-	case o.Action == place.StartNow && !plan.Reservation(nil).Overlaps(o.Target.Members):
+	case o.Action == place.StartNow && !holdsAnyOf(e, plan, saving, o.Target.Members):
 		return false // The gang has declined those GPUs for reasons of its own.
 	case o.Action == place.StartNow && c.Timing.AssumedEnd(o.Target.End) <= firstSaved.UnixNano():
 		setReservations(e, reservationsAhead(e, pending)) // The gang borrows nothing from itself, or from those behind it.
@@ -66,6 +66,14 @@ func (p passRunner) override(pending *state.Pending, plan *state.Plan, saving []
 	}
 	e.Cache.Invalidate(state.UntilEvent)
 	return true
+}
+
+// holdsAnyOf reports whether a plan holds any GPU of a placement, for its owner or for a saving run that moves there.
+func holdsAnyOf(e *state.Engine, plan *state.Plan, saving []*state.Run, members gang.Placement) bool {
+	return slices.ContainsFunc(e.Plans.All, func(other *state.Plan) bool {
+		isDestination := slices.ContainsFunc(saving, func(r *state.Run) bool { return r.ID == other.Owner })
+		return (other == plan || isDestination) && other.Reservation(nil).Overlaps(members)
+	})
 }
 
 // isOverridden reports whether a gang that started on a plan's idle GPUs still runs there.

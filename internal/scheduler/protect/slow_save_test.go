@@ -81,3 +81,21 @@ func TestSlowSave_IsCalledOffForAGangWithoutAnEstimate(t *testing.T) {
 	h.StartsWithin("session", 0)
 	h.Stops("red", scheduler.Preempted, 0)
 }
+
+func TestSlowSave_OfAMoveDelaysNoHigherTier(t *testing.T) {
+	for _, duration := range []time.Duration{time.Minute, Day} {
+		s := OnNodes(2)
+		s.Gang("pinned", "red", 6, 0, Week, Pinned)
+		s.Gang("filler", "red", 2, 0, time.Hour)
+		s.Gang("mover", "red", 2, time.Minute, Week, Checkpoint(2*time.Hour, 25*time.Minute, time.Minute))
+		s.Gang("wide", "red", 8, 11*time.Hour, 20*time.Minute)
+		s.Gang("urgent", "green", 2, 11*time.Hour+time.Minute, duration, Interactive)
+		h := s.Run(t, 13*time.Hour)
+		h.StartsWithin("urgent", 0)
+		h.LosesNothing()
+		if duration == time.Minute {
+			h.Stops("red", scheduler.Moved, 1)
+			h.StartsWithin("wide", 25*time.Minute)
+		}
+	}
+}
