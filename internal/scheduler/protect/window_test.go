@@ -298,6 +298,7 @@ func TestMaintenanceWindow_GangWithoutEstimatePrefersOtherNodes(t *testing.T) {
 			t.Run(name+" on "+serviced, func(t *testing.T) {
 				s := OnNodes(2)
 				s.Block("maintenance firmware", "from = %q; until = %q; nodes = [%q]", opens, closes, serviced)
+				s.Block("maintenance power", "from = %q; until = %q", Week, Week+Day)
 				s.Gang("first", "red", 8, time.Minute, Day, estimate)
 				s.Gang("second", "red", 8, 2*time.Minute, time.Hour, estimate)
 				h := s.Run(t, 2*Day)

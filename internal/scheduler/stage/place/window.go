@@ -12,15 +12,26 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/state"
 )
 
-// avoidMaintenance moves a start off the nodes that have a maintenance window, if only a guess says that the gang ends
-// before it. The gang stays if no other nodes are free, or else a window next month would keep GPUs idle until then.
+// avoidMaintenance moves a start to nodes whose next maintenance window is later, if only a guess says that the gang
+// ends in time. The gang stays if it has no equally good replacement, or else a window next month would keep GPUs idle
+// until then.
 func (c *Chooser) avoidMaintenance(placed *placement.Result) *placement.Result {
 	e := c.Engine
 	if len(e.Windows.Planned) == 0 || c.Phase == state.ByWindow || e.Config.Policy.Checkpoints(c.Gang.Spec) {
 		return placed
 	}
-	end := reservation.After(e.Now.UnixNano(), contract.UnestimatedRun(c.Gang.Spec))
-	return c.moveOff(placed, func(tl *reservation.Timeline) bool { return tl.NextMaintenance() < end })
+	latestEnd := reservation.After(e.Now.UnixNano(), contract.UnestimatedRun(c.Gang.Spec))
+	for avoided := e.Now.UnixNano(); ; {
+		next := reservation.Never
+		for _, h := range e.Calendar.HoldsOf(placed.Members) {
+			next = min(next, h.Timeline.NextMaintenance())
+		}
+		if next <= avoided || next >= latestEnd {
+			return placed
+		}
+		avoided = next
+		placed = c.moveOff(placed, func(tl *reservation.Timeline) bool { return tl.NextMaintenance() <= avoided })
+	}
 }
 
 // heedTenantWindows moves a start onto nodes that will be reserved for the gang's tenant before the gang ends. If that
