@@ -10,4 +10,14 @@ import (
 type historyChecker struct {
 	*History
 	t *testing.T
+	// lives lists the gangs in the scenario's order.
+	lives []*Life
+}
+
+func newHistoryChecker(t *testing.T, history *History) *historyChecker {
+	h := &historyChecker{History: history, t: t}
+	for _, g := range history.Scenario.Gangs {
+		h.lives = append(h.lives, history.Gangs[g.ID])
+	}
+	return h
 }

@@ -29,7 +29,7 @@ func TestMonth_Properties(t *testing.T) {
 			for _, b := range behaviors {
 				t.Run(string(b), func(t *testing.T) {
 					w := generate(seed, b)
-					h := &historyChecker{w.Run(t, month), t}
+					h := newHistoryChecker(t, w.Run(t, month))
 					t.Logf("%d nodes, %d gangs, %d starts, utilization %.1f%%", len(h.Scenario.Nodes), w.gangCount, len(h.Attempts), 100*h.Summary.Utilization)
 					h.checkTiers()
 					h.checkGuarantee()
@@ -57,9 +57,9 @@ func tierIndex(g *Life) int { return tierOrder[g.Spec.Tier] }
 func hasGuarantee(g *Life) bool { return g.Spec.Tenant == owner || g.Spec.Tenant == resident }
 
 func (h *historyChecker) gangsWhere(match func(*Life) bool) (out []*Life) {
-	for _, g := range h.Scenario.Gangs {
-		if match(h.Gangs[g.ID]) {
-			out = append(out, h.Gangs[g.ID])
+	for _, g := range h.lives {
+		if match(g) {
+			out = append(out, g)
 		}
 	}
 	return out
@@ -176,7 +176,7 @@ func (h *historyChecker) checkNewcomers(weights []float64) {
 			return !savesCheaply(a.Gang) || excess[a.Gang.Spec.Tenant] < float64(batch*g.Spec.GPUs)
 		}
 		share := float64(busyGPUs) / (total + 3) // the visitor, the owner and the capped tenant have a weight of 1
-		if float64(batch*g.Spec.GPUs) <= share && w.membersThatFit(g, blocks) >= batch {
+		if float64(batch*g.Spec.GPUs) <= share && w.membersThatFit(g, w.takenGPUs(blocks)) >= batch {
 			h.t.Errorf("newcomer: %s waited from %s to %s although tenants above their share could have been preempted", g.ID, w.From, w.To)
 			return
 		}

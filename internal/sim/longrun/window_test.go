@@ -18,7 +18,11 @@ type window struct {
 	attempts []*Attempt
 	// down holds the nodes that were down at any time in the window.
 	down map[string]bool
+	// used caches takenGPUs for all attempts.
+	used gpusByNode
 }
+
+type gpusByNode map[string]map[int]bool
 
 func (h *historyChecker) window(from, length time.Duration) *window {
 	w := &window{Span: Span{From: from, To: from + length}, h: h, down: make(map[string]bool)}
@@ -96,19 +100,25 @@ func (w *window) heldGPUs(tenant string) (least, most int) {
 
 // fits reports whether a gang fits on the healthy GPUs, excluding those of the window's attempts for which blocks returns true.
 func (w *window) fits(g *Life, blocks func(*Attempt) bool) bool {
-	return w.membersThatFit(g, blocks) >= max(1, g.Spec.GPUs/8)
+	return w.membersThatFit(g, w.takenGPUs(blocks)) >= membersOf(g)
 }
 
+func membersOf(g *Life) int { return max(1, g.Spec.GPUs/8) }
+
 // fitsIdle reports whether a gang fits on the GPUs that no attempt used in the window.
-func (w *window) fitsIdle(g *Life) bool { return w.fits(g, func(*Attempt) bool { return true }) }
+func (w *window) fitsIdle(g *Life) bool {
+	if w.used == nil {
+		w.used = w.takenGPUs(func(*Attempt) bool { return true })
+	}
+	return w.membersThatFit(g, w.used) >= membersOf(g)
+}
 
 // awaitsFasterGPUs reports whether a gang may have declined idle GPUs on which its model is slow.
 func (w *window) awaitsFasterGPUs(g *Life) bool { return g.Spec.Model != "" && w.fitsIdle(g) }
 
-// membersThatFit returns the most members of g that fit on GPUs of a single model, excluding the same GPUs as fits
-// does. The count can exceed the gang's own members.
-func (w *window) membersThatFit(g *Life, blocks func(*Attempt) bool) (most int) {
-	taken := make(map[string]map[int]bool)
+// takenGPUs returns the GPUs of the window's attempts for which blocks returns true.
+func (w *window) takenGPUs(blocks func(*Attempt) bool) gpusByNode {
+	taken := make(gpusByNode)
 	for _, a := range w.attempts {
 		for i := 0; i < len(a.Members) && blocks(a); i++ {
 			m := a.Members[i]
@@ -120,6 +130,12 @@ func (w *window) membersThatFit(g *Life, blocks func(*Attempt) bool) (most int) 
 			}
 		}
 	}
+	return taken
+}
+
+// membersThatFit returns the most members of g that fit on the healthy GPUs of a single model, excluding taken. The
+// count can exceed the gang's own members.
+func (w *window) membersThatFit(g *Life, taken gpusByNode) (most int) {
 	perNode := min(g.Spec.GPUs, 8)
 	members := make(map[string]int)
 	for _, n := range w.h.Scenario.Nodes {
