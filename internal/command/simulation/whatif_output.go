@@ -59,10 +59,13 @@ func (c *comparison) print(t *terminal.Terminal) {
 	for _, f := range c.Changed {
 		fmt.Fprintln(t.Out, display.Clean(c.answer(&f)))
 	}
-	fmt.Fprintf(t.Out, "The replay of %s in the last %s differs from the measured mean wait by %s, and GPU time by %s.\n\n",
+	fmt.Fprintf(t.Out, "The replay of %s in the last %s differs from the measured mean wait by %s, and GPU time by %s.\n",
 		display.Count(c.Gangs, "gang"), display.Duration(c.Until.Sub(c.From)),
 		waitDifference(c.Replayed.Wait.Mean, c.Measured.Wait.Mean), difference(c.Replayed.Held, c.Measured.Held))
-	fmt.Fprintln(t.Out, display.Table(c.totals()))
+	if unfinished := c.Measured.Unfinished; unfinished > 0 {
+		fmt.Fprintf(t.Out, "It uses an estimated run time for %s.\n", display.Count(unfinished, "unfinished gang"))
+	}
+	fmt.Fprintf(t.Out, "\n%s\n", display.Table(c.totals()))
 	t.Section("Mean wait by tier", c.waitTable("Tier", c.tiers, func(f *whatif.Figures) map[string]report.Spread { return f.WaitByTier }))
 	tenants := c.tenantsByWait()
 	title := "Mean wait by tenant"
