@@ -66,7 +66,7 @@ func (r WaitReason) String() string {
 	}
 	if r.StartsInMillis > 0 {
 		text += fmt.Sprintf("; expected to start in %s", wholeSeconds(r.StartsInMillis))
-		if r.Blocker.Guessed && r.Blocker.ForMillis == 0 {
+		if r.startIsGuessed() {
 			text += " (a guess: a gang in its way has no estimate, or has exceeded it)"
 		} else if r.StartsInMillis > roughWait.Milliseconds() {
 			text += " (a rough forecast)"
@@ -76,6 +76,13 @@ func (r WaitReason) String() string {
 		text += fmt.Sprintf(", or earlier: preemption is possible in %s", wholeSeconds(r.PreemptsInMillis))
 	}
 	return text
+}
+
+// startIsGuessed reports whether the expected start depends on the blocker's guessed end, and not on the end of its
+// protection.
+func (r WaitReason) startIsGuessed() bool {
+	b := r.Blocker
+	return b.Guessed && (b.ForMillis == 0 || b.EndsInMillis < b.ForMillis)
 }
 
 func wholeSeconds(millis int64) time.Duration {

@@ -29,3 +29,21 @@ func TestWaitReason_NamesTheBlockerOfALongWait(t *testing.T) {
 		}
 	}
 }
+
+func TestWaitReason_MarksAStartThatRestsOnAGuessedEnd(t *testing.T) {
+	const minute = 60_000
+	for name, c := range map[string]struct {
+		blocker Blocker
+		guess   bool
+	}{
+		"a blocker that never yields":          {Blocker{Guessed: true, EndsInMillis: 9 * minute}, true},
+		"a guessed end before it has to yield": {Blocker{Guessed: true, EndsInMillis: 9 * minute, ForMillis: 14 * minute}, true},
+		"a guessed end after it has to yield":  {Blocker{Guessed: true, EndsInMillis: 20 * minute, ForMillis: 9 * minute}, false},
+		"its owner's estimate":                 {Blocker{EndsInMillis: 9 * minute, ForMillis: 14 * minute}, false},
+	} {
+		text := WaitReason{StartsInMillis: 9 * minute, Blocker: c.blocker}.String()
+		if strings.Contains(text, "a guess") != c.guess {
+			t.Errorf("%s: the reason is %q; want it marked as a guess: %t", name, text, c.guess)
+		}
+	}
+}

@@ -180,9 +180,13 @@ func (ex *Explainer) blocker(pending *state.Pending) gang.ID {
 	if _, known := ex.blockers[c]; !known {
 		ex.blockers[c] = ""
 		for _, size := range pending.Sizes {
-			if placed := ex.e.Placer.Place(pending.Timing(ex.e.Now), size); placed != nil && ex.blockers[c] == "" {
-				placed.End = reservation.Never
-				ex.blockers[c] = ex.e.ObstacleTo(reservation.Access{}, placement.Timing{}, placed).By
+			placed := ex.e.Placer.Place(pending.Timing(ex.e.Now), size)
+			if placed == nil {
+				continue
+			}
+			if r := ex.e.Calendar.Conflict(size.Need, ex.e.Calendar.HoldsOf(placed.Members), reservation.Never); r != nil {
+				ex.blockers[c] = r.Owner
+				break
 			}
 		}
 	}

@@ -26,17 +26,17 @@ func (e *Engine) HideUnavailable(a reservation.Access, until int64) {
 	e.Calendar.HideWindows(a, e.SpanUntil(until))
 }
 
-// ObstacleTo returns the reservation or maintenance window in the way of a placement, if any.
+// ObstacleTo returns the window or else the reservation in the way of a placement, if any.
 func (e *Engine) ObstacleTo(a reservation.Access, t placement.Timing, placed *placement.Result) Obstacle {
 	holds := e.Calendar.HoldsOf(placed.Members)
-	if r := e.Calendar.Conflict(placed.Size.Need, holds, t.AssumedEnd(placed.End)); r != nil {
-		return Obstacle{client.WaitReserved, r.Owner}
-	}
 	if slices.ContainsFunc(holds, func(h reservation.Hold) bool { return h.Timeline.NextMaintenance() < placed.End }) {
 		return Obstacle{Code: client.WaitMaintenance}
 	}
 	if reservation.HitsWindow(holds, a, e.SpanUntil(placed.End)) {
 		return Obstacle{Code: client.WaitReservedNodes}
+	}
+	if r := e.Calendar.Conflict(placed.Size.Need, holds, t.AssumedEnd(placed.End)); r != nil {
+		return Obstacle{client.WaitReserved, r.Owner}
 	}
 	return Obstacle{}
 }

@@ -145,7 +145,7 @@ func (c *Chooser) Reason() state.Obstacle {
 	switch {
 	case c.Unchanged:
 		return c.Gang.Wait.Obstacle
-	case c.Obstacle.Code != "" && (!c.CouldStart || c.Obstacle.Code == client.WaitReserved && c.Gang.Shape.LoadMatters && c.blockedOnWarm()):
+	case c.Obstacle.Code != "" && (!c.CouldStart || c.Gang.Shape.LoadMatters && c.blockedOnWarm()):
 		return c.Obstacle
 	case c.Gang.Shape.LoadMatters && (c.CouldStart || e.Shapes.FitsFree(c.Sizes)):
 		return state.Obstacle{Code: client.WaitWarmLane}
@@ -153,8 +153,7 @@ func (c *Chooser) Reason() state.Obstacle {
 	return state.Obstacle{}
 }
 
-// blockedOnWarm reports whether enough warm lanes are free, so that only reservations keep
-// the gang from them.
+// blockedOnWarm reports whether enough warm lanes are free, so that only reservations or windows keep the gang from them.
 func (c *Chooser) blockedOnWarm() bool { return c.Engine.Shapes.FitsWarm(c.Gang.Shape) }
 
 // ExplainWarmLane describes the wait code warm_lane.

@@ -86,6 +86,8 @@ func ExplainPlan(p *state.Plan, now time.Time) string {
 	switch {
 	case p == nil: // The plan can be gone between an event and the decision that follows it.
 		return "starts once its GPUs are released"
+	case len(p.Victims) > 0 && now.After(p.GraceEnd):
+		return "starts once its GPUs are released, which is overdue"
 	case len(p.Victims) == 0:
 		return fmt.Sprintf("resizing or moving; restarts within %s", state.TimeUntil(p.GraceEnd, now))
 	}

@@ -112,7 +112,7 @@ func ExplainReserved(e *state.Engine, pending *state.Pending) string {
 		return "backfill is disabled and the first gang in the queue is blocked"
 	}
 	if protect.BackfillRun(&e.Config, pending) == contract.MaxEstimate {
-		return "the free GPUs are reserved for a gang ahead in the queue, which only a gang with an estimate, a max_run or checkpoints can pass"
+		return "it has no estimate, max_run or checkpoints, and the free GPUs are reserved for a gang ahead in the queue"
 	}
 	return "the free GPUs are reserved for a gang ahead in the queue"
 }
