@@ -35,6 +35,8 @@ func testReservedNodes(t *testing.T, c *testCluster) {
 		t.Errorf("attempt %d of the gang that cannot save is %s, want the first to run until its GPUs are needed", s.Attempt, s.State)
 	}
 
+	c.requireContains(c.run("gangd", "nodes"), "Reserved for", "lab")
+
 	paper := c.submit(gangFile("paper", shape(8, 8, `tenant = "lab"`, `tier = "background"`), briefParams))
 	if s := c.awaitState(paper, waitTimeout, gang.Succeeded); s.Attempt != 1 {
 		t.Errorf("the admitted gang took %d attempts, want 1", s.Attempt)

@@ -21,6 +21,7 @@ type NodeStatus struct {
 	Domains            []string       `json:"domains" jsonschema:"The node's domain at each topology level"`
 	State              string         `json:"state" jsonschema:"ready, draining, ineligible, down, maintenance, silent, leaving, unhealthy, full or unknown"`
 	Why                string         `json:"why,omitempty" jsonschema:"Why the node is not ready"`
+	ReservedFor        []string       `json:"reserved_for,omitempty" jsonschema:"Tenants for which an active window reserves the node"`
 	FailedCheck        string         `json:"failed_check,omitempty" jsonschema:"For an unhealthy node: state_dir, disk, network, blob_store, gang_failures or version"`
 	GPUs               []GPUStatus    `json:"gpus" jsonschema:"The node's GPUs"`
 	Free               int            `json:"free" jsonschema:"Number of free GPUs"`

@@ -51,6 +51,17 @@ func (e *Engine) WindowCovers(w *Window, n *cluster.Node) bool {
 	return e.state.Windows.Covers(w, &n.Spec)
 }
 
+// ReservedFor lists, sorted, the tenants for which the active windows reserve a node.
+func (e *Engine) ReservedFor(n *cluster.Node) (tenants []string) {
+	for w := range e.state.ActiveTenantWindows() {
+		if e.state.NodesOf(w).Set.Has(n) {
+			tenants = append(tenants, w.Tenants...)
+		}
+	}
+	slices.Sort(tenants)
+	return slices.Compact(tenants)
+}
+
 // IsBooked reports whether a tenant window, active or upcoming, depends on a node. A window for the whole cluster does
 // not, because it applies to whatever nodes there are.
 func (e *Engine) IsBooked(n *cluster.Node) bool {

@@ -112,3 +112,18 @@ func TestTenantWindow_GangThatFailsToSaveBecomesAnObstacle(t *testing.T) {
 		t.Errorf("decided %+v, with the obstacles %+v; want no stop and one obstacle", h.decisions, h.e.WindowObstacles("paper", h.now))
 	}
 }
+
+// The first gang reserves the node for the time after the window. The second must not be told that this is its obstacle.
+func TestTenantWindow_IsTheReasonOfEveryGangThatItExcludes(t *testing.T) {
+	h := windowHarness(t, 1)
+	h.apply(WindowSet{Window{Name: "paper", From: h.now, Until: h.now.Add(time.Hour), Tenants: []string{"lab"}}})
+	for _, id := range []gang.ID{"first", "second"} {
+		h.submit(wholeNodeGang(string(id), 2*time.Hour))
+		if code, reason, _, _ := h.e.Explainer(h.now).Explain(id); code != client.WaitReservedNodes {
+			t.Errorf("%s waits with %s: %q, want reserved_nodes", id, code, reason)
+		}
+	}
+	if got := h.e.ReservedFor(h.e.Cluster().Node("n-0")); !slices.Equal(got, []string{"lab"}) {
+		t.Errorf("the node is reserved for %v, want lab", got)
+	}
+}

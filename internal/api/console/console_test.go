@@ -92,7 +92,7 @@ func TestMap_ClassifiesGPUsAndHidesOtherTenants(t *testing.T) {
 	s := snapshotOf(t, &fakeSource{
 		gangs: []ganginfo.Summary{{ID: "a", Tenant: "acme", State: gang.Running, Model: "wan"}, {ID: "b", Tenant: "other", State: gang.Launching}},
 		nodes: []client.NodeStatus{
-			{Name: "n0", State: client.NodeReady, GPUs: []client.GPUStatus{
+			{Name: "n0", State: client.NodeReady, ReservedFor: []string{"other"}, GPUs: []client.GPUStatus{
 				{Healthy: true, Gang: "a", Faults: 1}, {Healthy: true, Gang: "b"}, {Healthy: true, Lane: "idle"}, {Healthy: true}, {Job: "batch"}, {UUID: "GPU-bad"}, {},
 			}},
 			{Name: "n1", State: client.NodeDown, GPUs: []client.GPUStatus{{Healthy: true}}},
@@ -104,6 +104,9 @@ func TestMap_ClassifiesGPUsAndHidesOtherTenants(t *testing.T) {
 	}
 	if got := s.gpuMap("").Uses; !slices.Equal(got, want) {
 		t.Errorf("got  %v\nwant %v", got, want)
+	}
+	if got := s.gpuMap("").Nodes[0].ReservedFor; !slices.Equal(got, []string{"other"}) {
+		t.Errorf("n0 is reserved for %v, want the tenant other", got)
 	}
 	const own = `{"nodes":[{"name":"n0","gpus":[0,1,1,1,1,1,1]}],"uses":[{"state":"running","gang":"a","tenant":"acme","model":"wan"},{"state":"hidden"}]}`
 	if got, err := s.Map("acme"); err != nil || string(got.JSON) != own {

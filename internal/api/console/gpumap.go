@@ -20,14 +20,15 @@ type GPUMap struct {
 
 // MapNode is a node of a GPUMap.
 type MapNode struct {
-	Name     string    `json:"name"`
-	ID       string    `json:"id,omitempty" jsonschema:"Present if the name is not unique"`
-	Domains  []string  `json:"domains,omitempty"`
-	State    string    `json:"state,omitempty" jsonschema:"Hidden from tenants"`
-	Why      string    `json:"why,omitempty"`
-	GPUModel string    `json:"gpu_model,omitempty"`
-	GPUs     []int     `json:"gpus" jsonschema:"For each GPU, its index in uses"`
-	Load     []GPULoad `json:"load,omitempty" jsonschema:"For each GPU, its utilization in percent, memory use in MiB, temperature in Celsius and power in watts; -1 if unknown or hidden"`
+	Name        string    `json:"name"`
+	ID          string    `json:"id,omitempty" jsonschema:"Present if the name is not unique"`
+	Domains     []string  `json:"domains,omitempty"`
+	State       string    `json:"state,omitempty" jsonschema:"Hidden from tenants"`
+	Why         string    `json:"why,omitempty"`
+	ReservedFor []string  `json:"reserved_for,omitempty" jsonschema:"Tenants for which an active window reserves the node; hidden from tenants"`
+	GPUModel    string    `json:"gpu_model,omitempty"`
+	GPUs        []int     `json:"gpus" jsonschema:"For each GPU, its index in uses"`
+	Load        []GPULoad `json:"load,omitempty" jsonschema:"For each GPU, its utilization in percent, memory use in MiB, temperature in Celsius and power in watts; -1 if unknown or hidden"`
 }
 
 // GPULoad is a GPU's telemetry in a compact form: utilization in percent, memory in MiB, degrees Celsius and watts.
@@ -107,6 +108,7 @@ func (s *Snapshot) gpuMap(tenant string) GPUMap {
 		}
 		if tenant == "" {
 			node.State = string(n.State)
+			node.ReservedFor = n.ReservedFor
 			node.Why = gang.WithoutQuotes(n.Why) // viewerResponse cannot filter the compressed document, which viewers get too
 		}
 		for j := range n.GPUs {

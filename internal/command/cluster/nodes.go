@@ -92,7 +92,7 @@ func nodeRows(t *terminal.Terminal, c client.Cluster) [][]string {
 	for _, level := range c.Levels {
 		titles = append(titles, capitalize(level))
 	}
-	rows := [][]string{slices.Concat(titles, []string{"State", "GPUs", "Free", "Warm", "Unhealthy", "Model"}, view.TelemetryTitles, []string{"Heartbeat", "Reason"})}
+	rows := [][]string{slices.Concat(titles, []string{"State", "GPUs", "Free", "Warm", "Unhealthy", "Model"}, view.TelemetryTitles, []string{"Heartbeat", "Reserved for", "Reason"})}
 	for _, n := range slices.SortedFunc(slices.Values(c.Nodes), view.CompareNodes) {
 		row := []string{display.ShortID(n.ID), n.Name}
 		if showDatacenters {
@@ -102,7 +102,8 @@ func nodeRows(t *terminal.Terminal, c client.Cluster) [][]string {
 			row = append(row, domainAt(n, i))
 		}
 		row = append(row, n.State, fmt.Sprint(len(n.GPUs)), fmt.Sprint(n.Free), fmt.Sprint(warmGPUs(n)), fmt.Sprint(unhealthyGPUs(n)), gpuModels(n))
-		rows = append(rows, slices.Concat(row, view.TelemetryCells(n.Telemetry), []string{heartbeatText(n), display.Ellipsis(n.Why, 60)}))
+		row = append(row, view.TelemetryCells(n.Telemetry)...)
+		rows = append(rows, append(row, heartbeatText(n), strings.Join(n.ReservedFor, ", "), display.Ellipsis(n.Why, 60)))
 	}
 	return rows
 }
@@ -153,7 +154,10 @@ func heartbeatText(n client.NodeStatus) string {
 }
 
 func showNode(t *terminal.Terminal, n client.NodeStatus, levels []string) {
-	pairs := [][2]string{{"ID", n.ID}, {"Name", n.Name}, {"State", n.State}, {"Reason", n.Why}, {"Datacenter", n.Datacenter}}
+	pairs := [][2]string{
+		{"ID", n.ID}, {"Name", n.Name}, {"State", n.State}, {"Reason", n.Why},
+		{"Reserved for", strings.Join(n.ReservedFor, ", ")}, {"Datacenter", n.Datacenter},
+	}
 	for i, level := range levels {
 		pairs = append(pairs, [2]string{capitalize(level), domainAt(n, i)})
 	}

@@ -22,7 +22,7 @@ func (v *Reader) Nodes(only ...string) []client.NodeStatus {
 		}
 		s := client.NodeStatus{
 			ID: n.ID, Name: n.Name, Domains: n.Domains, State: string(n.State), Why: n.Why,
-			Free: n.Free().Count(), HeartbeatAgeMillis: -1, Parking: parking[n.ID],
+			Free: n.Free().Count(), HeartbeatAgeMillis: -1, Parking: parking[n.ID], ReservedFor: v.src.Engine.ReservedFor(n),
 		}
 		if n.Capacity != (cluster.Resources{}) {
 			s.Resources = &client.NodeResources{

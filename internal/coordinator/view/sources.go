@@ -39,6 +39,7 @@ type Sources struct {
 		Shares(time.Time) client.Shares
 		ExpectedTimes(gang.ID, time.Time) (starts, ends, protected time.Time)
 		FirstStep(gang.ID) time.Time
+		ReservedFor(*cluster.Node) []string
 		Load(key string) time.Duration
 		WakeTime(key string) time.Duration
 	}

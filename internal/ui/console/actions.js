@@ -87,11 +87,11 @@ function windowDialog({ levels = [], windows, now_ms: now }, node) {
     const times = { from_ms: Date.parse(from.value), until_ms: Date.parse(until.value) };
     return send("PUT", windowPath(name.value), { ...times, tenants: tenants.value.match(/[^\s,]+/g) ?? undefined, ...(target.disabled ? {} : covered) });
   };
-  openDialog("Schedule maintenance", [
+  openDialog("Schedule maintenance or a reservation", [
     h("p", {}, "Gangs start on these nodes only if they should end in time. When the window begins, gangs that can checkpoint move away. The others keep running, so drain the nodes before you work on them."),
     field("Name", name),
     h("div", { class: "pair" }, field("Scope", scope), field("Node names, or domain", target), field("From (local time)", from), field("Until", until)),
     field("Reserve for tenants (optional)", tenants),
     h("p", {}, "With tenants, the nodes stay in service for them. Other gangs save and leave in time. One that cannot save loses its work once those tenants need its GPUs."),
-  ], { label: "Schedule", done: "Maintenance scheduled", run });
+  ], { label: "Schedule", done: "Window scheduled", run });
 }

@@ -35,7 +35,7 @@ function nodeTable(nodes, { uses }) {
   const faults = (/** @type {API.MapNode} */ n) => n.gpus.flatMap((use, i) => (uses[use].health ? `GPU ${i}: ${words(uses[use].health)}` : [])).join(", ");
   return table(nodes, (n) => n.id ?? n.name, [
     ["Node", (n) => link(n.name, ["nodes", n.id ?? n.name]), "name"],
-    ["State", (n) => badge(n.state ?? "unknown")],
+    ["State", (n) => [badge(n.state ?? "unknown"), n.reserved_for && h("div", { class: "reason" }, `reserved for ${n.reserved_for.join(", ")}`)]],
     ["Domain", (n) => link(domainOf(n), [], { domain: domainOf(n) })],
     ["GPU model", (n) => n.gpu_model],
     ["GPUs", (n) => n.gpus.map((_, i) => h("i", { class: "swatch", title: of(n, i).label, style: `background: var(--${of(n, i).color})` }))],
@@ -58,6 +58,7 @@ export function nodePage(name) {
         node.why && h("p", { class: "notice warn" }, node.why),
         facts({
           Domain: domain && link(domain, [], { domain }),
+          "Reserved for": node.reserved_for?.join(", "),
           "Free GPUs": `${node.free} of ${node.gpus.length}`,
           ...readings(node.telemetry),
           "Free CPU": node.room && `${number(node.room.left.cpu_mhz)} of ${number(node.room.capacity.cpu_mhz)} MHz`,

@@ -25,7 +25,9 @@ declare namespace API {
   interface Quarantine { uuid: string; since_ms: number; why: string; gang?: string; node?: string; index: number }
 
   interface GPUMap { nodes: MapNode[]; uses: GPUUse[] }
-  interface MapNode { name: string; id?: string; domains?: string[]; state?: string; why?: string; gpu_model?: string; gpus: number[]; load?: GPULoad[] }
+  interface MapNode {
+    name: string; id?: string; domains?: string[]; state?: string; why?: string; reserved_for?: string[]; gpu_model?: string; gpus: number[]; load?: GPULoad[];
+  }
   type GPULoad = [percent: number, memoryMiB: number, celsius: number, watts: number];
   interface Telemetry { gpus: number; utilization_percent?: number; memory_used_mib?: number; temperature_celsius?: number; power_watts?: number }
   interface Utilization { percent: number; measured_gpu_ms: number }
@@ -33,7 +35,7 @@ declare namespace API {
   interface GPUUse { state: string; health?: string; gang?: string; tenant?: string; model?: string }
   interface Node {
     id: string; name: string; domains: string[]; state: string; why?: string; gpus: GPU[]; free: number; heard_ms: number; plugin?: string; telemetry?: Telemetry;
-    room?: Record<"capacity" | "left", { cpu_mhz: number; memory_mib: number }>; parking?: LaneParking[];
+    room?: Record<"capacity" | "left", { cpu_mhz: number; memory_mib: number }>; parking?: LaneParking[]; reserved_for?: string[];
   }
   interface LaneParking {
     lane: string; gpus: number[]; active_model: string; active_bytes: number; used_bytes: number; budget_bytes: number;
