@@ -255,11 +255,11 @@ func (c *testCluster) servedInterface() servedNames {
 
 // requireStillServed requires that the release's routes, fields, metric types and metric labels still exist. A metric
 // with labels is absent while it has no series, such as gangd_warm_lanes without an idle lane. Package compat checks
-// that its name remains.
+// that its name remains. The console's routes may change, as the API reference says.
 func (c *testCluster) requireStillServed(released servedNames) {
 	current := c.servedInterface()
 	for _, item := range released.api {
-		if _, found := slices.BinarySearch(current.api, item); !found {
+		if _, found := slices.BinarySearch(current.api, item); !found && !strings.Contains(item, " /v1/console/") {
 			c.t.Errorf("the API no longer has %s", item)
 		}
 	}

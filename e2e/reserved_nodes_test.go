@@ -51,4 +51,7 @@ func testReservedNodes(t *testing.T, c *testCluster) {
 
 	c.run("gangd", "maintenance", "paper", "-delete")
 	c.awaitState(unsaved, waitTimeout, gang.Running)
+	c.cancel(saves)
+	c.cancel(unsaved)
+	c.awaitIdle(waitTimeout)
 }
