@@ -113,10 +113,16 @@ func (l *rolloutLoad) rollOutBroken(faults string, tenants []user, reason string
 	}
 }
 
-// sendUntil requests a video each second until done returns true. All of them must succeed.
+// maxUnfinishedVideos keeps a slow machine from building a backlog, behind which a rollout's videos would wait.
+const maxUnfinishedVideos = 12
+
+// sendUntil requests up to one video each second until done returns true. All of them must succeed.
 func (l *rolloutLoad) sendUntil(tenants []user, done func(sent int) bool) {
 	var sent []requestedVideo
 	for !done(len(sent)) {
+		if oldest := len(sent) - maxUnfinishedVideos; oldest >= 0 {
+			sent[oldest].user.awaitEnd(sent[oldest].video.ID, waitTimeout)
+		}
 		u := tenants[len(sent)%len(tenants)]
 		sent = append(sent, requestedVideo{u, u.requestVideo(fmt.Sprint(len(l.ended)+len(sent)), "a boat")})
 		time.Sleep(time.Second) // paces the traffic
