@@ -140,3 +140,18 @@ func TestConsole_ShowsRareClusterStates(t *testing.T) {
 		uitest.Shows(".notice", "rejected by moderation"), uitest.Shows(".facts", "violence"), uitest.Shows(".facts", "a rule matched"), uitest.Shows("main", "No gang"))
 	step("revoked", 401, uitest.Shows("h1", "Sign in"), uitest.Absent("table"))
 }
+
+func TestConsole_MarksReservedNodes(t *testing.T) {
+	tenants := []string{"film", "lab"}
+	_, do := openConsole(t, "/nodes", map[string]any{
+		"/v1/console/map": console.GPUMap{
+			Nodes: []console.MapNode{{Name: "node-1", State: client.NodeReady, ReservedFor: tenants, GPUs: []int{0}}},
+			Uses:  []console.GPUUse{{State: "free"}},
+		},
+		"/v1/console/nodes/node-1": client.NodeStatus{Name: "node-1", State: client.NodeReady, ReservedFor: tenants, GPUs: []client.GPUStatus{}},
+	})
+	for _, screen := range []uitest.Screen{uitest.Phone, uitest.Laptop} {
+		do(uitest.On(screen), uitest.Shows(rowOf("node-1"), "reserved for film, lab"), uitest.FitsScreen())
+	}
+	do(uitest.Click("tbody", "node-1"), uitest.Shows("h1", "node-1"), uitest.Shows("main", "film, lab"))
+}
