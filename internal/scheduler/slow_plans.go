@@ -43,7 +43,10 @@ func (p passRunner) override(pending *state.Pending, plan *state.Plan, saving []
 	// The plan needs some of its GPUs once the first save ends, because a run that moves then restarts.
 	firstSaved := slices.MinFunc(saving, byEnd).End
 	lastSaved := slices.MaxFunc(saving, byEnd).End
-	waitsTooLong := lastSaved.After(state.Later(pending.Arrived, plan.CreatedAt).Add(protect.MaxWait(pending.Tier)))
+	latestStart := state.Later(pending.Arrived, plan.CreatedAt).Add(protect.MaxWait(pending.Tier))
+	// A gang that expects a warm lane in time might not even take the plan's GPUs.
+	awaitsWarmLane := pending.Shape.LoadMatters && state.StartOf(pending.Reservation, e.Now).Before(latestStart)
+	waitsTooLong := lastSaved.After(latestStart) && !awaitsWarmLane
 	if !waitsTooLong && pending.MinRunTime > firstSaved.Sub(e.Now) {
 		return false
 	}

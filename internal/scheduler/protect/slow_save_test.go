@@ -99,3 +99,16 @@ func TestSlowSave_OfAMoveDelaysNoHigherTier(t *testing.T) {
 		}
 	}
 }
+
+func TestSlowSave_ContinuesIfTheHigherTierAwaitsAWarmLane(t *testing.T) {
+	s := OnNodes(3)
+	s.Block("model video", `load = "2m"`)
+	s.Gang("victim", "red", 8, 0, Week, Checkpoint(2*time.Hour, 25*time.Minute, time.Minute))
+	s.Gang("pinned", "red", 7, time.Minute, Week, Pinned)
+	s.Gang("wide", "blue", 16, 11*time.Hour, 20*time.Minute)
+	s.Gang("warm", "green", 1, 10*time.Hour, 59*time.Minute+10*time.Second, Interactive, `model = "video"`)
+	s.Gang("urgent", "green", 1, 11*time.Hour+time.Minute, time.Hour, Interactive, `model = "video"`)
+	h := s.Run(t, 11*time.Hour+26*time.Minute)
+	h.StartsWithin("urgent", time.Minute)
+	h.StartsWithin("wide", 25*time.Minute)
+}
