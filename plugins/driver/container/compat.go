@@ -1,9 +1,6 @@
 package container
 
 import (
-	"bytes"
-	"debug/elf"
-	"encoding/json"
 	"errors"
 	"io/fs"
 	"os"
@@ -12,7 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/hashicorp/go-version"
+	"github.com/Masterminds/semver/v3"
+	"github.com/NVIDIA/nvidia-container-toolkit/cmd/nvidia-cdi-hook/cudacompat"
 )
 
 // The locations of CUDA's forward compatibility libraries in an image.
@@ -40,23 +38,28 @@ func linkNGCCompat(hostVersion string) error {
 	return err
 }
 
-// prefersCompat reports whether to use the compatibility library in dir, by the rule of the NVIDIA Container
-// Toolkit's hook enable-cuda-compat. The library must be newer than the host's driver, and list that driver's branch.
-// A library without such a list must be from a later branch.
+// prefersCompat reports whether to use the compatibility library in dir. The NVIDIA Container Toolkit decides
+// that from the drivers that the library's header lists. A library without a readable header must be from a later
+// branch than the host's driver, as in the toolkit's hook enable-cuda-compat.
 func prefersCompat(dir, hostVersion string) bool {
 	paths, _ := filepath.Glob(dir + "/libcuda.so.*.*")
 	if len(paths) != 1 || hasGeForce() {
 		return false
 	}
-	host, hostErr := version.NewVersion(hostVersion)
-	compat, compatErr := version.NewVersion(strings.TrimPrefix(filepath.Base(paths[0]), "libcuda.so."))
+	host, hostErr := semver.NewVersion(hostVersion)
+	compat, compatErr := semver.NewVersion(strings.TrimPrefix(filepath.Base(paths[0]), "libcuda.so."))
 	if hostErr != nil || compatErr != nil {
 		return false
 	}
-	if branches, listed := compatibleBranches(paths[0]); listed {
-		return slices.Contains(branches, host.Segments()[0]) && compat.GreaterThan(host)
+	library, err := os.Open(paths[0])
+	if err != nil {
+		return false
 	}
-	return compat.Segments()[0] > host.Segments()[0]
+	defer library.Close()
+	if header, _ := cudacompat.GetCUDACompatElfHeaderFromReader(library); header != nil {
+		return header.UseCompat(compat, host, nil)
+	}
+	return compat.Major() > host.Major()
 }
 
 // hasGeForce reports whether the host has a GeForce GPU, on which the compatibility library always fails with CUDA error 804.
@@ -66,22 +69,4 @@ func hasGeForce() bool {
 		information, _ := os.ReadFile(path)
 		return geForce.Match(information)
 	})
-}
-
-// compatibleBranches returns the driver branches that a compatibility library lists, as JSON in an ELF note.
-func compatibleBranches(path string) (branches []int, listed bool) {
-	library, err := elf.Open(path)
-	if err != nil {
-		return nil, false
-	}
-	defer library.Close()
-	section := library.Section(".note.cuda.fwd_compatibility")
-	if section == nil {
-		return nil, false
-	}
-	data, _ := section.Data()
-	_, description, _ := bytes.Cut(data, []byte("NVIDIA Corporation"))
-	var note struct{ Driver []int }
-	err = json.Unmarshal(bytes.Trim(description, "\x00"), &note)
-	return note.Driver, err == nil
 }

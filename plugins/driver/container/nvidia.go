@@ -3,18 +3,15 @@ package container
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"syscall"
 
+	securejoin "github.com/cyphar/filepath-securejoin"
 	"golang.org/x/sys/unix"
-
-	"github.com/gangd/gangd/plugins/driver/process"
 )
 
 // Paths in a container.
@@ -26,121 +23,121 @@ const (
 	hostLdconfig = "/run/gangd-driver/ldconfig"
 )
 
-var (
-	// cacheEntry matches the 64-bit libraries in the output of ldconfig -p.
-	cacheEntry = regexp.MustCompile(`(?m)^\s+(\S+) \(libc6,[^)]*64[^)]*\) => (.+)$`)
-	// unversionedLibrary matches the driver's libraries whose file names do not contain the driver's version.
-	unversionedLibrary = regexp.MustCompile(`^libnvidia-(nvvm70|egl-\w+)\.so\.`)
-	vendorNeutral      = regexp.MustCompile(`^lib(EGL|GL|GLdispatch|GLESv1_CM|GLESv2|GLX|OpenCL|OpenGL)\.so\.`)
+// vendorNeutral lists the libraries that Apptainer adds to a container, and the NVIDIA Container Toolkit does not.
+var vendorNeutral = []string{
+	"libEGL.so.1", "libGL.so.1", "libGLdispatch.so.0", "libGLESv1_CM.so.1", "libGLESv2.so.2", "libGLX.so.0", "libOpenCL.so.1", "libOpenGL.so.0",
+}
 
-	driverPrograms = []string{"nvidia-smi", "nvidia-debugdump", "nvidia-cuda-mps-control", "nvidia-cuda-mps-server"}
-	driverFiles    = []string{"/usr/share/nvidia/nvoptix.bin", "/run/nvidia-persistenced/socket", "/run/nvidia-fabricmanager/socket"}
-)
-
-// driver holds the files of the host's NVIDIA driver that containers need. As in the NVIDIA Container Toolkit, those
-// are the libraries in the linker's cache that have the driver's version in their names.
+// driver holds what a container gets of the host's NVIDIA driver. The NVIDIA Container Toolkit chooses the files.
+//
+// The libraries are mounted in DriverDir, and the paths that the toolkit chose are links to them. The linker can
+// then prefer the driver to an image's stale copy of it, without any change to the order of the image's directories.
 type driver struct {
-	ldconfig string
-	version  string // empty without a driver
-	cuda     string // the host's path of libcuda.so.1
-	// libraries maps paths in the container to paths on the host. links maps additional names to those container paths.
-	libraries, links map[string]string
+	version string // empty without a driver
+	binds   []Bind
+	links   []symlink
 }
 
-// findDriver finds the driver in the host's linker cache. withFallback adds the vendor-neutral libraries, on which
-// images that ran under Apptainer may rely.
-func findDriver(withFallback bool) driver {
-	d := driver{ldconfig: "/sbin/ldconfig", libraries: make(map[string]string), links: make(map[string]string)}
-	if exists(d.ldconfig + ".real") { // Ubuntu wraps the static program in a script
-		d.ldconfig += ".real"
-	}
-	cache, _ := exec.Command(d.ldconfig, "-p").Output() // without the cache, NVML would not be found either
-	paths := make(map[string]string)
-	for _, entry := range slices.Backward(cacheEntry.FindAllStringSubmatch(string(cache), -1)) {
-		paths[entry[1]] = entry[2]
-	}
-	d.cuda = paths["libcuda.so.1"]
-	if file, err := filepath.EvalSymlinks(d.cuda); err == nil && d.cuda != "" {
-		d.version = strings.TrimPrefix(filepath.Base(file), "libcuda.so.")
-		paths["libcuda.so"] = file // not the stub of a CUDA installation
-	}
-	for name, path := range paths {
-		file, err := filepath.EvalSymlinks(path)
-		dir := DriverDir
-		switch {
-		case err != nil:
-			continue
-		case withFallback && vendorNeutral.MatchString(name):
-			dir = fallbackDir
-		case strings.HasPrefix(name, "libcuda.so") && d.version != "", unversionedLibrary.MatchString(name):
-		case !strings.Contains(d.version, ".") || !strings.HasSuffix(file, ".so."+d.version):
-			continue
+// findDriver finds the driver that is installed now. withFallback adds the vendor-neutral libraries, on which images
+// that ran under Apptainer may rely.
+func findDriver(withFallback bool) (driver, error) {
+	libraries := newLibraryLocator()
+	d := driver{version: installedVersion(libraries)}
+	if d.version != "" {
+		edits, err := discoverEdits(d.version)
+		if err != nil {
+			return driver{}, fmt.Errorf("find the files of NVIDIA driver %s: %w", d.version, err)
 		}
-		d.libraries[filepath.Join(dir, filepath.Base(file))] = file
-		if name != filepath.Base(file) {
-			d.links[filepath.Join(dir, name)] = filepath.Base(file)
-		}
+		d.add(edits)
 	}
-	return d
-}
-
-func (d driver) binds() (binds []Bind) {
-	add := func(source, target string) {
-		if exists(source) {
-			binds = append(binds, Bind{Source: source, Target: target, ReadOnly: true})
-		}
-	}
-	add(d.ldconfig, hostLdconfig)
-	for target, source := range d.libraries {
-		add(source, target)
-	}
-	for _, name := range driverPrograms {
-		if path, err := process.LookPath(name, "", "/"); err == nil {
-			add(path, "/usr/bin/"+name)
-		}
-	}
-	for _, path := range slices.Concat(driverFiles, d.manifestFiles()) {
-		add(path, path)
-	}
-	return binds
-}
-
-// manifestFiles returns the host's manifests, and the driver's libraries that they name by path.
-func (d driver) manifestFiles() (files []string) {
-	libraries := slices.Collect(maps.Values(d.libraries))
-	for _, pattern := range manifestPatterns {
-		manifests, _ := filepath.Glob(pattern)
-		for _, manifest := range manifests {
-			files = append(files, manifest)
-			for _, path := range libraryPaths(manifest) {
-				if file, _ := filepath.EvalSymlinks(path); slices.Contains(libraries, file) { // skips 32-bit libraries
-					files = append(files, path)
-				}
+	if withFallback {
+		for _, name := range vendorNeutral {
+			if paths, err := libraries.Locate(name); err == nil {
+				d.binds = append(d.binds, Bind{Source: paths[0], Target: filepath.Join(fallbackDir, name), ReadOnly: true})
 			}
 		}
 	}
-	slices.Sort(files)
-	return slices.Compact(files)
+	if len(d.binds) > 0 {
+		d.binds = append(d.binds, Bind{Source: findLdconfig(), Target: hostLdconfig, ReadOnly: true})
+	}
+	return d, nil
 }
 
-// install updates the container's linker cache, once the binds are mounted.
+// add adds the toolkit's files and links, and moves the libraries among them to DriverDir.
+func (d *driver) add(edits cdiEdits) {
+	for _, b := range edits.binds {
+		if isLibrary(b.Target) {
+			d.links = append(d.links, symlink{path: b.Target, target: inDriverDir(b.Target)})
+			b.Target = inDriverDir(b.Target)
+		}
+		d.binds = append(d.binds, b)
+	}
+	for _, link := range edits.links {
+		d.links = append(d.links, link)
+		if isLibrary(link.path) {
+			d.links = append(d.links, symlink{path: inDriverDir(link.path), target: filepath.Base(link.target)})
+		}
+	}
+}
+
+func isLibrary(path string) bool {
+	matches, _ := filepath.Match("lib*.so*", filepath.Base(path)) // the pattern is valid
+	return matches
+}
+
+func inDriverDir(path string) string { return filepath.Join(DriverDir, filepath.Base(path)) }
+
+func findLdconfig() string {
+	const ldconfig = "/sbin/ldconfig"
+	if exists(ldconfig + ".real") { // Ubuntu wraps the static program in a script
+		return ldconfig + ".real"
+	}
+	return ldconfig
+}
+
+// install does the work of the toolkit's hooks create-symlinks, enable-cuda-compat and update-ldcache, once the binds
+// are mounted.
 func (d driver) install() error {
 	err := os.MkdirAll(DriverDir, 0o755)
-	if len(d.libraries) == 0 {
+	if err != nil || len(d.binds) == 0 {
 		return err
 	}
-	for link, target := range d.links {
-		err = cmp.Or(err, os.RemoveAll(link), os.Symlink(target, link))
+	for _, link := range d.links {
+		if err := link.create(); err != nil {
+			return fmt.Errorf("link the NVIDIA driver's %s: %w", link.path, err)
+		}
 	}
-	preferredDirs := DriverDir + "\n"
+	preferredDirs := []string{DriverDir}
 	if prefersCompat(compatDir, d.version) {
-		preferredDirs = compatDir + "\n" + preferredDirs
+		preferredDirs = []string{compatDir, DriverDir}
 	}
+	if err := updateLinkerCache(preferredDirs); err != nil {
+		return err
+	}
+	return linkNGCCompat(d.version)
+}
+
+// create creates the link, and replaces any file that the image has at its path.
+func (s symlink) create() error {
+	dir, err := securejoin.SecureJoin("/", filepath.Dir(s.path)) // also follows a link to a missing directory
+	if err != nil {
+		return err
+	}
+	path := filepath.Join(dir, filepath.Base(s.path))
+	return cmp.Or(os.MkdirAll(dir, 0o755), ignoreMissing(os.Remove(path)), os.Symlink(s.target, path))
+}
+
+// updateLinkerCache rebuilds the container's linker cache, with preferredDirs before the image's directories.
+func updateLinkerCache(preferredDirs []string) error {
 	// The host's ldconfig knows only its own distribution's default directories.
-	defaults, _ := filepath.Glob("/usr/lib/*-linux-gnu")
-	config := preferredDirs + "include /etc/ld.so.conf\n" + strings.Join(append(defaults, "/lib64", "/usr/lib64", "/lib", "/usr/lib", fallbackDir), "\n")
-	err = cmp.Or(err, os.RemoveAll("/etc/ld.so.cache"), os.WriteFile(hostLdconfig+".conf", []byte(config), 0o644), os.MkdirAll("/etc/ld.so.conf.d", 0o755),
-		os.WriteFile("/etc/ld.so.conf.d/00-gangd.conf", []byte(preferredDirs), 0o644)) // for the image's ldconfig, which package managers run
+	multiarchDirs, _ := filepath.Glob("/usr/lib/*-linux-gnu")
+	config := slices.Concat(preferredDirs, []string{"include /etc/ld.so.conf"}, multiarchDirs, []string{"/lib64", "/usr/lib64", "/lib", "/usr/lib", fallbackDir})
+	err := cmp.Or(
+		os.RemoveAll("/etc/ld.so.cache"),
+		writeLines(hostLdconfig+".conf", config),
+		os.MkdirAll("/etc/ld.so.conf.d", 0o755),
+		writeLines("/etc/ld.so.conf.d/00-gangd.conf", preferredDirs), // for the image's ldconfig, which package managers run
+	)
 	if err != nil {
 		return err
 	}
@@ -149,8 +146,9 @@ func (d driver) install() error {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("ldconfig: %v: %.500s", err, out)
 	}
-	if d.version != "" { // for cc -lcuda, if the image has the host's layout and no such file
-		_ = os.Symlink(DriverDir+"/libcuda.so", filepath.Join(filepath.Dir(d.cuda), "libcuda.so"))
-	}
-	return linkNGCCompat(d.version)
+	return nil
+}
+
+func writeLines(path string, lines []string) error {
+	return os.WriteFile(path, []byte(strings.Join(lines, "\n")+"\n"), 0o644)
 }

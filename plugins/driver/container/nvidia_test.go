@@ -11,24 +11,26 @@ const library = `library() {
 	[ -n "$4" ] || return 0
 	printf '\023\0\0\0\024\0\0\0\1\0\0\0NVIDIA Corporation\0\0%s' "$4" >note
 	objcopy --add-section .note.cuda.fwd_compatibility=note $1
+	objcopy --set-section-alignment .note.cuda.fwd_compatibility=4 $1
 }
 `
 
 // installFakeDriver installs a fake NVIDIA driver of branch 570 on the host, and adds the program load, which opens
 // libraries, to the layer "base". The script runs before the linker's cache is built. The files that it creates in
-// etc and share appear in /etc and /usr/share.
+// etc, run and usr appear in /etc, /run and /usr, and those in host appear in /usr/lib64.
 func (l lab) installFakeDriver(script string) {
 	l.Helper()
 	l.runOnHost(library + `
+		mkdir -p etc run usr/lib64; ln -s usr/lib64 host
 		library host/libcuda.so.570.86.10 libcuda.so.1 host-cuda
 		echo 'void *dlopen(char *, int); int puts(const char *); int main(int n, char **a) { while (*++a) dlopen(*a, 2) || puts("none"); }' | gcc -xc - -o base/bin/load -ldl
-		mkdir etc share
 		` + script + `
-		echo $PWD/host >ld.so.conf; mount -t tmpfs tmpfs /var/cache; ldconfig -X -f ld.so.conf -C $PWD/etc/ld.so.cache; umount /var/cache
+		echo $PWD/opt >ld.so.conf; mount -t tmpfs tmpfs /var/cache; ldconfig -X -f ld.so.conf -C $PWD/etc/ld.so.cache; umount /var/cache
 		mount -t overlay overlay -o ro,lowerdir=$PWD/etc:/etc /etc
-		mount -t overlay overlay -o ro,lowerdir=$PWD/share:/usr/share /usr/share
+		mount -t overlay overlay -o ro,lowerdir=$PWD/usr:/usr /usr
+		mount --bind run /run
 		mount -t tmpfs tmpfs /proc/driver`)
-	l.Cleanup(func() { l.runOnHost("umount -l /etc /usr/share /proc/driver") })
+	l.Cleanup(func() { l.runOnHost("umount -l /etc /usr /run /proc/driver") })
 }
 
 // The expected choices are those of the NVIDIA Container Toolkit 1.20.
@@ -111,20 +113,81 @@ func TestDriver_Manifests(t *testing.T) {
 		library host/libEGL_nvidia.so.570.86.10 libEGL_nvidia.so.0 egl
 		library host/libnvidia-present.so.570.86.10 libnvidia-present.so.1 layer
 		library host/libnvidia-opencl.so.570.86.10 libnvidia-opencl.so.1 opencl
-		mkdir -p share/vulkan/icd.d etc/vulkan/implicit_layer.d share/glvnd/egl_vendor.d etc/OpenCL/vendors
+		mkdir -p usr/share/vulkan/icd.d etc/vulkan/implicit_layer.d usr/share/glvnd/egl_vendor.d etc/OpenCL/vendors
 		icd() { echo '{"file_format_version": "1.0.0", "ICD": {"library_path": "'$1'"}}'; }
-		icd $PWD/host/libGLX_nvidia.so.0 >share/vulkan/icd.d/nvidia_icd.x86_64.json
-		icd /usr/lib/missing/libGLX_nvidia.so.0 >share/vulkan/icd.d/nvidia_icd.i686.json
-		icd libEGL_nvidia.so.0 >share/glvnd/egl_vendor.d/10_nvidia.json
-		echo '{"layers": [{"library_path": "'$PWD'/host/libnvidia-present.so.1"}]}' >etc/vulkan/implicit_layer.d/nvidia_layers.json
-		echo $PWD/host/libnvidia-opencl.so.1 >etc/OpenCL/vendors/nvidia.icd`)
+		icd /usr/lib64/libGLX_nvidia.so.0 >usr/share/vulkan/icd.d/nvidia_icd.json
+		icd /usr/lib/missing/libGLX_nvidia.so.0 >usr/share/vulkan/icd.d/nvidia_icd.i686.json
+		icd libEGL_nvidia.so.0 >usr/share/glvnd/egl_vendor.d/10_nvidia.json
+		echo '{"layers": [{"library_path": "/usr/lib64/libnvidia-present.so.1"}]}' >etc/vulkan/implicit_layer.d/nvidia_layers.json
+		echo /usr/lib64/libnvidia-opencl.so.1 >etc/OpenCL/vendors/nvidia.icd`)
 	c := l.create(l.open(Config{User: "app"}))
 	for manifest, want := range map[string]string{
-		"/usr/share/vulkan/icd.d/nvidia_icd.x86_64.json":  "vulkan",
+		"/etc/vulkan/icd.d/nvidia_icd.json":               "vulkan",
 		"/usr/share/glvnd/egl_vendor.d/10_nvidia.json":    "egl",
 		"/etc/vulkan/implicit_layer.d/nvidia_layers.json": "layer",
 		"/etc/OpenCL/vendors/nvidia.icd":                  "opencl",
 	} {
 		l.requireOutput(c, `load $(sed 's/.*library_path": "//; s/".*//' `+manifest+`); true`, want)
 	}
+}
+
+// The layouts are those of NVIDIA's RPMs, of Debian's packages, and of an installation that only the linker's cache knows.
+func TestFindDriver_HostLayouts(t *testing.T) {
+	for name, c := range map[string]struct{ dir, onHost string }{
+		"RPM":    {"usr/lib64", "/usr/lib64"},
+		"Debian": {"usr/lib/x86_64-linux-gnu/nvidia/current", "/usr/lib/x86_64-linux-gnu/nvidia/current"},
+		"cache":  {"opt", "$LAB/opt"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newLab(t)
+			l.installFakeDriver(`rm host/*; dir=` + c.dir + `
+				library $dir/libcuda.so.570.86.10 libcuda.so.1 cuda
+				library $dir/libnvidia-ml.so.570.86.10 libnvidia-ml.so.1 nvml; ln -s libnvidia-ml.so.1 $dir/libnvidia-ml.so
+				library $dir/libnvidia-nvvm70.so.4.0 libnvidia-nvvm70.so.4 nvvm
+				library $dir/libnvidia-egl-gbm.so.1.1.2 libnvidia-egl-gbm.so.1 egl-gbm
+				library $dir/libnvidia-allocator.so.570.86.10 libnvidia-allocator.so.1 allocator
+				library $dir/vdpau/libvdpau_nvidia.so.570.86.10 libvdpau_nvidia.so.1 vdpau
+				library $dir/libunrelated.so.1.0 libunrelated.so.1 unrelated
+				mkdir usr/bin; printf '#!/bin/sh\necho smi' >usr/bin/nvidia-smi; chmod 755 usr/bin/nvidia-smi`)
+			l.requireOutput(l.create(l.open(Config{User: "app"})), `dir=`+c.onHost+`
+				load libcuda.so libnvidia-ml.so libnvidia-nvvm70.so.4 libnvidia-egl-gbm.so.1 libunrelated.so.1
+				load $dir/libcuda.so $dir/gbm/nvidia-drm_gbm.so $dir/vdpau/libvdpau_nvidia.so.1
+				/usr/bin/nvidia-smi`,
+				"cuda nvml nvvm egl-gbm none cuda allocator vdpau smi", "LAB="+l.dir)
+		})
+	}
+}
+
+// A container gets the driver that the host's programs would load at its creation, and no file of another version.
+func TestFindDriver_Upgrade(t *testing.T) {
+	l := newLab(t)
+	l.installFakeDriver(`rm host/*
+		library opt/libcuda.so.570.86.10 libcuda.so.1 old-cuda
+		library opt/libnvidia-ml.so.570.86.10 libnvidia-ml.so.1 old-nvml`)
+	r := l.open(Config{})
+	before := l.create(r)
+	l.runOnHost(library + `rm opt/*.so.1
+		library opt/libcuda.so.580.65.06 libcuda.so.1 new-cuda
+		library opt/libnvidia-ml.so.580.65.06 libnvidia-ml.so.1 new-nvml`)
+	after := l.create(r)
+	l.requireOutput(before, "load libcuda.so.1 libnvidia-ml.so.1", "old-cuda old-nvml")
+	l.requireOutput(after, "load libcuda.so.1 libnvidia-ml.so.1; denied ls "+DriverDir+"/*.570.*", "new-cuda new-nvml")
+}
+
+// The CUDA toolkit's stub is no driver. Its version must not be read as "1", which most libraries have.
+func TestFindDriver_StubIsNoDriver(t *testing.T) {
+	l := newLab(t)
+	l.installFakeDriver("mv host/libcuda.so.570.86.10 host/libcuda.so.1")
+	l.requireOutput(l.create(l.open(Config{})), "ls "+DriverDir+"; load libcuda.so.1", "none")
+}
+
+func TestFindDriver_SocketsButNoMPS(t *testing.T) {
+	l := newLab(t)
+	l.installFakeDriver(`mkdir run/nvidia-persistenced run/nvidia-fabricmanager
+		touch run/nvidia-persistenced/socket run/nvidia-fabricmanager/socket`)
+	// The private /tmp keeps the lab's directory, which may be below it.
+	l.runOnHost(`mkdir -p root/tmp root$PWD; touch root/tmp/nvidia-mps; mount --bind . root$PWD; mount --rbind root/tmp /tmp`)
+	l.Cleanup(func() { l.runOnHost("umount -l /tmp") })
+	l.requireOutput(l.create(l.open(Config{})), "ls /run/nvidia-*/socket; denied ls /tmp/nvidia-mps",
+		"/run/nvidia-fabricmanager/socket /run/nvidia-persistenced/socket")
 }

@@ -94,13 +94,16 @@ func (request setupRequest) build() error {
 	if zone, err := os.ReadFile("/etc/localtime"); err == nil && request.HostUser { // as under Apptainer
 		copies["/etc/localtime"] = zone
 	}
-	driver := findDriver(request.HostUser)
+	driver, err := findDriver(request.HostUser)
+	if err != nil {
+		return err
+	}
 	nccl := findNCCLConfig()
 	system, err := openSources([]Bind{{Source: "/dev", Target: "/dev"}, {Source: "/proc", Target: "/proc"}})
 	if err != nil {
 		return err
 	}
-	gpuMounts, err := openSources(slices.Concat(driver.binds(), nccl.binds()))
+	gpuMounts, err := openSources(slices.Concat(driver.binds, nccl.binds()))
 	if err != nil {
 		return err
 	}
