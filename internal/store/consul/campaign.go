@@ -65,7 +65,7 @@ func (s *Store) runCandidacy(ctx context.Context) (*Term, error) {
 			return nil, err
 		}
 	}
-	if err := s.registerCheck(ctx, c.checkID); err != nil {
+	if err := s.register(ctx, c.checkID); err != nil {
 		return nil, err
 	}
 	sessionCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
@@ -74,7 +74,7 @@ func (s *Store) runCandidacy(ctx context.Context) (*Term, error) {
 	term, err := c.acquire(ctx, sessionCtx)
 	if err != nil {
 		c.stopCheck()
-		c.destroySession(context.WithoutCancel(ctx))
+		s.destroySession(context.WithoutCancel(ctx), c.session)
 		return nil, err
 	}
 	return term, nil
@@ -85,9 +85,11 @@ func (c *candidacy) acquire(ctx, sessionCtx context.Context) (*Term, error) {
 	if err := c.store.waitPassing(ctx, c.checkID); err != nil {
 		return nil, err
 	}
-	if err := c.createSession(ctx); err != nil {
+	session, err := c.store.createSession(ctx, "gangd leader", []api.ServiceCheck{{ID: c.checkID}})
+	if err != nil {
 		return nil, err
 	}
+	c.session = session
 	go c.renewSession(sessionCtx)
 	for {
 		term, err := c.tryLock(ctx)

@@ -28,6 +28,8 @@ const (
 	checkRefreshInterval = 500 * time.Millisecond
 	// checkRefreshTimeout is the timeout of one refresh.
 	checkRefreshTimeout = time.Second
+	// staleNodeRetry is the pause after the Consul agent of a stale node has refused the services: see stale_node.go.
+	staleNodeRetry = 30 * time.Second
 	// deregisterAfter is how long Consul keeps the services of an agent that died without deregistering.
 	deregisterAfter = "30m"
 )
@@ -35,8 +37,9 @@ const (
 func (s *Store) httpID() string { return HTTPService + ":" + s.identity.Name }
 func (s *Store) linkID() string { return gang.LinkService + ":" + s.identity.Name }
 
-// registerCheck registers the agent's two services. The HTTP service gets a TTL check with the given ID, and the link
-// service gets an alias of that check.
+func (s *Store) serviceIDs() []string { return []string{s.httpID(), s.linkID()} }
+
+// registerCheck registers the agent's two services with the local Consul agent.
 //
 // Earlier checks are replaced, whether this process or a previous one registered them, which invalidates the sessions
 // that depend on them. Otherwise a restarted agent would keep alive the lock that its previous process held when it
@@ -44,6 +47,18 @@ func (s *Store) linkID() string { return gang.LinkService + ":" + s.identity.Nam
 func (s *Store) registerCheck(ctx context.Context, checkID string) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+	opts := api.ServiceRegisterOpts{ReplaceExistingChecks: true}.WithContext(ctx)
+	for _, service := range s.registrations(checkID) {
+		if err := s.client.Agent().ServiceRegisterOpts(service, opts); err != nil {
+			return fmt.Errorf("register service %s in Consul: %w", service.ID, err)
+		}
+	}
+	return nil
+}
+
+// registrations returns the agent's two services. The HTTP service gets a TTL check with the given ID, and the link
+// service gets an alias of that check.
+func (s *Store) registrations(checkID string) []*api.AgentServiceRegistration {
 	alive := &api.AgentServiceCheck{
 		CheckID: checkID, Name: "gangd agent liveness", TTL: checkTTL.String(),
 		Status: api.HealthPassing, DeregisterCriticalServiceAfter: deregisterAfter,
@@ -52,16 +67,10 @@ func (s *Store) registerCheck(ctx context.Context, checkID string) error {
 		CheckID: s.linkID() + ":alias", Name: alive.Name, AliasService: s.httpID(),
 		Status: api.HealthPassing, DeregisterCriticalServiceAfter: deregisterAfter,
 	}
-	opts := api.ServiceRegisterOpts{ReplaceExistingChecks: true}.WithContext(ctx)
-	for _, service := range []*api.AgentServiceRegistration{
+	return []*api.AgentServiceRegistration{
 		s.newRegistration(s.httpID(), HTTPService, s.identity.HTTPAddr, alive),
 		s.newRegistration(s.linkID(), gang.LinkService, s.identity.LinkAddr, alias),
-	} {
-		if err := s.client.Agent().ServiceRegisterOpts(service, opts); err != nil {
-			return fmt.Errorf("register service %s in Consul: %w", service.ID, err)
-		}
 	}
-	return nil
 }
 
 func (s *Store) newRegistration(id, name, addr string, check *api.AgentServiceCheck) *api.AgentServiceRegistration {
@@ -78,11 +87,14 @@ func (s *Store) Deregister(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	var errs []error
-	for _, id := range []string{s.httpID(), s.linkID()} {
+	for _, id := range s.serviceIDs() {
 		err := s.client.Agent().ServiceDeregisterOpts(id, new(api.QueryOptions).WithContext(ctx))
 		if err != nil && !hasStatus(err, http.StatusNotFound) {
 			errs = append(errs, fmt.Errorf("deregister service %s in Consul: %w", id, err))
 		}
+	}
+	if node := s.staleNode.Load(); node != nil {
+		errs = append(errs, s.unpublish(ctx, node))
 	}
 	return errors.Join(errs...)
 }
@@ -108,10 +120,15 @@ func (s *Store) refreshCheck(ctx context.Context, checkID string) error {
 func (s *Store) keepPassing(ctx context.Context, checkID string) {
 	for retry.Sleep(ctx, checkRefreshInterval) == nil {
 		err := s.refreshCheck(ctx, checkID)
-		if hasStatus(err, http.StatusNotFound) {
+		hasNoService := hasStatus(err, http.StatusNotFound)
+		if hasNoService {
 			err = s.registerCheck(ctx, checkID) // the service was deregistered, so register it again for the nodes
 		}
-		if err != nil && ctx.Err() == nil {
+		switch {
+		case err == nil || ctx.Err() != nil:
+		case hasNoService && s.staleNode.Load() != nil:
+			_ = retry.Sleep(ctx, staleNodeRetry) // the loop checks ctx
+		default:
 			s.log.Warn("failed to refresh the agent's health check", "error", err)
 		}
 	}

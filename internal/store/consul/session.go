@@ -22,23 +22,23 @@ const (
 // that setting.
 var minimumTTLPattern = regexp.MustCompile(`Invalid Session TTL.* must be between \[([^=]+)=`)
 
-// createSession creates the session for the lock. It does not use serfHealth, because nodes that cannot reach the
-// leader's host can convince Consul's gossip that the host has failed, which would depose a healthy leader.
-func (c *candidacy) createSession(ctx context.Context) error {
+// createSession creates a session that depends on checks. It does not use serfHealth, because nodes that cannot reach
+// the leader's host can convince Consul's gossip that the host has failed, which would depose a healthy leader.
+func (s *Store) createSession(ctx context.Context, purpose string, checks []api.ServiceCheck) (id string, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	// Build the request by hand. Session().Create omits an empty NodeChecks, and Consul then defaults to serfHealth.
 	request := map[string]any{
-		"Name":          "gangd leader " + c.store.identity.Name,
+		"Name":          purpose + " " + s.identity.Name,
 		"LockDelay":     lockDelay.String(),
 		"Behavior":      api.SessionBehaviorRelease,
 		"TTL":           sessionTTL.String(),
 		"NodeChecks":    []string{},
-		"ServiceChecks": []api.ServiceCheck{{ID: c.checkID}},
+		"ServiceChecks": checks,
 	}
 	var created struct{ ID string }
 	create := func() error {
-		_, err := c.store.client.Raw().Write("/v1/session/create", request, &created, new(api.WriteOptions).WithContext(ctx))
+		_, err := s.client.Raw().Write("/v1/session/create", request, &created, new(api.WriteOptions).WithContext(ctx))
 		return err
 	}
 	err := create()
@@ -47,10 +47,9 @@ func (c *candidacy) createSession(ctx context.Context) error {
 		err = create()
 	}
 	if err != nil {
-		return fmt.Errorf("create a session in Consul: %w", err)
+		return "", fmt.Errorf("create a session in Consul: %w", err)
 	}
-	c.session = created.ID
-	return nil
+	return created.ID, nil
 }
 
 // renewSession renews the session until ctx ends. Unlike Session().RenewPeriodic, it never gives up.
@@ -65,13 +64,13 @@ func (c *candidacy) renewSession(ctx context.Context) {
 	}
 }
 
-func (c *candidacy) destroySession(ctx context.Context) {
-	if c.session == "" {
+func (s *Store) destroySession(ctx context.Context, id string) {
+	if id == "" {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	if _, err := c.store.client.Session().Destroy(c.session, new(api.WriteOptions).WithContext(ctx)); err != nil {
-		c.store.log.Warn("failed to destroy a session; it will expire with its health check", "session", c.session, "error", err)
+	if _, err := s.client.Session().Destroy(id, new(api.WriteOptions).WithContext(ctx)); err != nil {
+		s.log.Warn("failed to destroy a session; it will expire", "session", id, "error", err)
 	}
 }

@@ -71,6 +71,8 @@ type Store struct {
 	resolvers sync.Map // maps a service name to its *Resolver
 
 	electionFailing, mirrorFailing atomic.Bool
+	// staleNode is the local Consul node if it was stale at the last candidacy, and otherwise nil.
+	staleNode atomic.Pointer[api.AgentMember]
 
 	client    *api.Client
 	anonymous anonymousClient

@@ -43,7 +43,7 @@ func (t *Term) Resign(ctx context.Context) error {
 	_, err := s.transact(ctx, api.TxnOps{{KV: &api.KVTxnOp{
 		Verb: api.KVUnlock, Key: s.prefix + leaderKey, Session: t.session, Value: []byte("{}"),
 	}}})
-	t.destroySession(ctx)
+	s.destroySession(ctx, t.session)
 	if err != nil {
 		return fmt.Errorf("resign leadership: %w", err)
 	}

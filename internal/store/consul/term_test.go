@@ -19,7 +19,7 @@ import (
 func TestCommit_RejectsADeposedLeader(t *testing.T) {
 	s := openStore(t, consulAddr(t), "a")
 	for name, depose := range map[string]func(term *Term){
-		"session ended": func(term *Term) { term.destroySession(t.Context()) },
+		"session ended": func(term *Term) { term.store.destroySession(t.Context(), term.session) },
 		"epoch changed": func(*Term) { put(t, s, epochKey, "2") },
 	} {
 		term := campaign(t, s)

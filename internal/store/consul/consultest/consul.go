@@ -168,6 +168,9 @@ func (s *Server) Suspend() error {
 // Resume continues a suspended server.
 func (s *Server) Resume() error { return s.process.Signal(syscall.SIGCONT) }
 
+// Log returns the output of the server since its last start.
+func (s *Server) Log() string { return s.log.String() }
+
 // Pid returns the server's process ID.
 func (s *Server) Pid() int { return s.process.Pid }
 
