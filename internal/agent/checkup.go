@@ -271,7 +271,9 @@ func (c *checkup) checkNomad(ctx context.Context, census *coordinator.Census) {
 		facts.Err = err
 		return
 	}
-	facts.Warnings, _ = c.nomad.CheckScheduler(ctx) // the token may lack this optional permission
+	facts.Warnings, _ = c.nomad.CheckScheduler(ctx)  // the token may lack this optional permission
+	queueWarnings, _ := c.nomad.CheckBatchQueue(ctx) // servers that are being upgraded to 2.1 may not know the request
+	facts.Warnings = append(facts.Warnings, queueWarnings...)
 	port := &nomadPort{pool: c.cfg.Nomad.NodePool}
 	for _, n := range snapshot.Nodes {
 		if port.inPool(n) {

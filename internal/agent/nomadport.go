@@ -85,7 +85,11 @@ func (p *nomadPort) Watch(ctx context.Context, observe func(msg.Input)) error {
 	if err != nil {
 		p.log.Warn("failed to read Nomad's scheduler configuration", "error", err)
 	}
-	for _, w := range warnings {
+	queueWarnings, err := p.client.CheckBatchQueue(ctx)
+	if err != nil {
+		p.log.Warn("failed to check Nomad's batch queue", "error", err)
+	}
+	for _, w := range append(warnings, queueWarnings...) {
 		p.log.Warn(w)
 	}
 	return p.client.Watch(ctx, func(e nomad.Event) {
@@ -111,6 +115,8 @@ func (p *nomadPort) inputs(e nomad.Event) []msg.Input {
 		return []msg.Input{msg.LaneJobChanged{Job: laneJobOfAllocation(e.Allocation)}}
 	case nomad.LaneBlocked:
 		return []msg.Input{msg.LaneBlocked{Lane: e.Lane, Reason: e.Reason, Mismatch: e.Mismatch}}
+	case nomad.LanesQueued:
+		return []msg.Input{msg.LanesQueued(e)}
 	case nomad.LaneGone:
 		return []msg.Input{msg.LaneJobRemoved{Lane: e.Lane}}
 	case nomad.TemplateChanged:

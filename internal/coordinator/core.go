@@ -192,6 +192,8 @@ func (c *Core) dispatch(in msg.Input) {
 		if l := c.lanes.Get(in.Lane); l != nil && c.lanes.MarkBlocked(l, in) && c.launcher.takenPort(l) == "" {
 			c.closeIdleOnNode(l)
 		}
+	case msg.LanesQueued:
+		c.lanes.ObserveBatchQueue(in)
 	case msg.TemplatePlacement:
 		c.templateNodes.Update(in)
 	case msg.JobsBlocked:

@@ -119,6 +119,8 @@ func (c *Core) applyGangDeadlines(g *gangs.Gang) {
 	case c.applyStoreDeadline(g):
 	case g.AwaitsDispatch():
 		c.gangs.RestartBarrierTimeout(g, c.cfg.readyTimeout(g)+maxTimerInterval) // once its lanes are dispatched, the gang's next check may be up to maxTimerInterval away
+	case g.LaneInBatchQueue() != nil:
+		c.launcher.awaitBatchQueue(g)
 	case g.State() == gang.Launching && c.liveness.SuspectMember(g) != nil:
 		c.gangs.RestartBarrierTimeout(g, c.cfg.readyTimeout(g))
 	case g.State() == gang.Launching && c.step.Now().After(g.ReadyBy()):

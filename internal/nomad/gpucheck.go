@@ -131,9 +131,13 @@ func (c *Client) StartGPUCheck(ctx context.Context, name, template, node, uuid s
 		task.Env = make(map[string]string)
 	}
 	task.Env[envCheckedGPU] = uuid
-	opts, cancel := writeOptions(ctx)
-	defer cancel()
-	if _, _, err := c.api.Jobs().EnforceRegister(job, 0, opts); err != nil {
+	err = c.registerPinned(ctx, job, func() error {
+		opts, cancel := writeOptions(ctx)
+		defer cancel()
+		_, _, err := c.api.Jobs().EnforceRegister(job, 0, opts)
+		return err
+	})
+	if err != nil {
 		return fmt.Errorf("register job %s: %w", *job.ID, err)
 	}
 	return nil

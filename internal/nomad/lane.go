@@ -69,7 +69,8 @@ func (c *Client) createParent(ctx context.Context, req LaneRequest, opened *Open
 	if _, shared := c.sharedNodes.Load(req.Node); shared {
 		pinShared(parent.TaskGroups[0].Tasks[0], req.UUIDs)
 	}
-	if err := c.registerLane(ctx, parent); err != nil {
+	err = c.registerPinned(ctx, parent, func() error { return c.registerLane(ctx, parent) })
+	if err != nil {
 		return fmt.Errorf("register job %s: %w", opened.Job, c.wrapVolumeDenial(ctx, parent, err))
 	}
 	return nil

@@ -12,7 +12,7 @@ import (
 	"github.com/gangd/gangd/internal/retry"
 )
 
-// Event is a change that Watch reports: one of the types below, or JobsBlocked.
+// Event is a change that Watch reports: one of the types below, JobsBlocked or LanesQueued.
 type Event interface{ event() }
 
 // Resync is a snapshot of all nodes, lanes and templates. It is the first event, and is sent again whenever events
@@ -136,6 +136,7 @@ func (c *Client) watchOnce(ctx context.Context, emit func(Event)) error {
 	emit(snapshot)
 	reconciler := newReconciler(c)
 	blocked := c.watchBlocked(ctx)
+	queued := c.watchBatchQueue(ctx)
 	nodeLists := c.pollNodes(ctx)
 	for {
 		var batch batch
@@ -148,6 +149,8 @@ func (c *Client) watchOnce(ctx context.Context, emit func(Event)) error {
 				return stream.err
 			}
 		case list := <-blocked.lists:
+			emit(list)
+		case list := <-queued:
 			emit(list)
 		case list := <-nodeLists:
 			for _, id := range t.unlistedNodes(list) {

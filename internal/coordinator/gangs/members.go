@@ -59,6 +59,19 @@ func (g *Gang) AwaitsDispatch() bool {
 	return g.rec.State == gang.Launching && slices.ContainsFunc(g.lanes, func(l *lanes.Lane) bool { return l.Paced() && l.Stage() < lanes.Allocated })
 }
 
+// LaneInBatchQueue returns a lane of a launching gang that waits in Nomad's batch queue, or nil.
+func (g *Gang) LaneInBatchQueue() *lanes.Lane {
+	if g.rec.State != gang.Launching {
+		return nil
+	}
+	for _, l := range g.lanes {
+		if l.InBatchQueue() {
+			return l
+		}
+	}
+	return nil
+}
+
 // UnresponsiveMember returns the unfinished lane that has had an unresponsive GPU longest, or nil.
 func (g *Gang) UnresponsiveMember() (longest *lanes.Lane) {
 	for _, l := range g.lanes {

@@ -39,6 +39,7 @@ type Lane struct {
 	unlisted         bool      // Nomad has not listed the lane's job in this term
 	blockedSince     time.Time // when Nomad first failed to place the lane
 	blockedWhy       string
+	batchQueue       batchQueue
 	mismatch         bool   // the cause is specific to the template, as in msg.LaneBlocked
 	missingVariable  string // the path of a Nomad variable that a template block waits for
 	variableDeadline time.Time

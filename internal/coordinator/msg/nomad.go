@@ -84,6 +84,14 @@ type (
 	}
 )
 
+// LanesQueued replaces the list of lanes that wait in the batch queue of a Nomad node pool.
+type LanesQueued struct {
+	Pool  string
+	Lanes []gang.LaneID
+	// BypassDenied is true if new lanes must wait in that queue too.
+	BypassDenied bool
+}
+
 // BlockedGroup is a task group of an ordinary Nomad job that Nomad cannot place.
 type BlockedGroup struct {
 	Namespace, Job string
@@ -123,6 +131,7 @@ func (LaneJobsListed) input() {}
 func (LaneJobChanged) input() {}
 func (LaneJobRemoved) input() {}
 func (LaneBlocked) input()    {}
+func (LanesQueued) input()    {}
 func (LaneOpened) input()     {}
 func (LanePurged) input()     {}
 func (HoldNode) action()      {}

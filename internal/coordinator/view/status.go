@@ -30,6 +30,8 @@ func (v *Reader) describeInto(g *gangs.Gang, full bool, explainer *scheduler.Exp
 		s.AvoidNames = append(s.AvoidNames, v.nodeName(g, id))
 	}
 	switch {
+	case g.LaneInBatchQueue() != nil:
+		s.Reason = "waiting in " + g.LaneInBatchQueue().BatchQueue() + "; see `gangd doctor`"
 	case g.AwaitsDispatch():
 		s.Reason = "waiting for Nomad to place other lanes (limits.lanes_opening)"
 	case g.State() == gang.Queued && !v.Deciding():
