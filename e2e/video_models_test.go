@@ -47,6 +47,7 @@ func TestVideoModels(t *testing.T) {
 	request := func(model string) videoRequest {
 		return videoRequest{"model": model, "prompt": "a cat", "seed": fmt.Sprint(longSeed), "tier": "production"}
 	}
+	t.Run("the memory of a lane with a whole node", func(t *testing.T) { m.with(t).checkLaneSizes() })
 	m.occupy(6)
 	t.Run("two stages of LTX on two ranks", func(t *testing.T) {
 		got, _ := m.with(t).checkPreemption(python, node, request("ltx-two-stage"))
@@ -56,6 +57,7 @@ func TestVideoModels(t *testing.T) {
 	})
 	t.Run("a long prompt on two ranks", func(t *testing.T) { m.with(t).checkLongPrompt() })
 	m.occupy(1)
+	t.Run("switches without loading again", func(t *testing.T) { m.with(t).checkSwitches("wan-lora", "ltx2") })
 	t.Run("Wan with a step cache and a LoRA pair", func(t *testing.T) {
 		m := m.with(t)
 		draft := request("wan-lora").with("tier", "interactive")

@@ -8,7 +8,7 @@ type LaneParking struct {
 	ActiveBytes int64         `json:"active_bytes" jsonschema:"Size of the active model's copy in RAM; 0 if it exceeds the budget"`
 	Switching   bool          `json:"switching,omitempty" jsonschema:"The active model is not on the GPUs yet"`
 	UsedBytes   int64         `json:"used_bytes" jsonschema:"RAM of the active and the parked models"`
-	BudgetBytes int64         `json:"budget_bytes" jsonschema:"The template's park_memory"`
+	BudgetBytes int64         `json:"budget_bytes" jsonschema:"The lane's RAM for models"`
 	Parked      []ParkedModel `json:"parked,omitempty" jsonschema:"The other models in RAM"`
 }
 

@@ -33,6 +33,7 @@ func (p *nomadPort) CheckTemplate(ctx context.Context, name string) (msg.Templat
 func (p *nomadPort) OpenLane(ctx context.Context, o msg.OpenLane) (uint64, error) {
 	opened, err := p.client.OpenLane(ctx, nomad.LaneRequest{
 		Lane: o.Lane, Template: o.Template, TemplateVersion: o.TemplateVersion, Node: o.Node, UUIDs: o.UUIDs, Overrides: o.Overrides,
+		ExtraMiB: o.ExtraMiB,
 	})
 	return opened.TemplateVersion, templateError(err)
 }

@@ -40,6 +40,10 @@ type Scenario struct {
 	LaneIdle *time.Duration
 	// ParkedModels is how many models a lane keeps in host RAM in addition to its active one. Zero disables parking.
 	ParkedModels int
+	// OnlyWholeNodesPark is true if lanes with a part of their node's GPUs switch models, but keep no others.
+	OnlyWholeNodesPark bool
+	// hasParkingBlock distinguishes "models = 0" from the default.
+	hasParkingBlock bool
 }
 
 // EngineRules returns Rules with an entry for every gang's tenant. Tenants need no block, but the engine limits the
@@ -195,8 +199,9 @@ func (r *scenarioReader) readTopLevel(body hcl.Body) {
 				doc: "Makes idle lanes close as they do in an agent. Without this block, lanes stay open in `gangd sim`, and close after 5 " +
 					"minutes in `gangd trace`."},
 			{kind: "parking", read: r.parking,
-				doc: "Lets each lane keep models in host RAM, and switch between the models of its template. An agent has no such block, " +
-					"because its lanes report what fits their template's `park_memory`."},
+				doc: "Lets each lane keep models in host RAM, and switch between the models of its template. Without this block, `gangd sim` " +
+					"parks nothing, and `gangd trace` assumes the diffusers template on nodes with 1 TiB: a lane with a whole node parks five " +
+					"models, and a smaller lane none. An agent has no such block, because its lanes report what fits."},
 			{kind: "weights", read: r.weights,
 				doc: "Simulates the distribution of weights over links and disks. Without this block, every model is on every disk. " +
 					"Simulated downloads do not slow running gangs, and versions share no files."},

@@ -21,7 +21,21 @@ func (s *Scenario) TemplateFor(name string) string {
 	return cmp.Or(name, DefaultTemplate)
 }
 
+// DefaultParkedModels is how many models the shipped diffusers template parks in a lane with a whole node of 1 TiB.
+// That lane has about 450 GiB for models of 65 GiB, such as Wan 2.2 A14B, and one of those is active.
+const DefaultParkedModels = 5
+
+// UseDefaultParking makes lanes park like those of the shipped diffusers template, unless the scenario has a parking
+// block.
+func (s *Scenario) UseDefaultParking() {
+	if !s.hasParkingBlock {
+		s.ParkedModels = DefaultParkedModels
+		s.OnlyWholeNodesPark = true
+	}
+}
+
 func (r *scenarioReader) parking(b *hcl.Block) {
+	r.scenario.hasParkingBlock = true
 	r.read(b.Body, []attribute{{name: "models", required: true, set: intBetween(&r.scenario.ParkedModels, 0, gang.MaxParkedModels),
 		doc: "The number of models that each lane parks beside its active one. 0 disables parking."}})
 }

@@ -108,6 +108,8 @@ type world struct {
 	restored bool
 	// parkBytes is the template's park_memory.
 	parkBytes int64
+	// nodeMemoryPercent is the template's gangd_node_memory_percent.
+	nodeMemoryPercent int
 	// actions and events hold the core's latest actions and the engine's latest events.
 	actions []msg.Action
 	events  []scheduler.Event
@@ -386,7 +388,7 @@ func (w *world) perform(a msg.Action) {
 	case msg.HoldNode:
 		w.counts["hold "+a.Node]++
 	case msg.ProbeTemplate:
-		w.post("probe", msg.TemplateProbed{Name: a.Name, Version: w.version, ParkBytes: w.parkBytes, Err: w.templateErr})
+		w.post("probe", msg.TemplateProbed{Name: a.Name, Version: w.version, ParkBytes: w.parkBytes, NodeMemoryPercent: w.nodeMemoryPercent, Err: w.templateErr})
 	case msg.Answer:
 		w.answers[a.Reply] = a
 	case msg.Fault:

@@ -68,6 +68,17 @@ func scaleResources(r *api.Resources, perGPU gang.Need, req LaneRequest) {
 	}
 }
 
+// addMemory raises the reservation, and also the limit if the template sets one.
+func addMemory(r *api.Resources, mib int) {
+	if mib == 0 {
+		return
+	}
+	r.MemoryMB = new(value(r.MemoryMB) + mib)
+	if value(r.MemoryMaxMB) > 0 {
+		r.MemoryMaxMB = new(*r.MemoryMaxMB + mib)
+	}
+}
+
 func overrideResources(r *api.Resources, o *gang.Overrides) {
 	n := o.Need(needOf(r))
 	if o.Resources.CPUMHz > 0 || o.Resources.Cores > 0 {

@@ -42,6 +42,8 @@ type LaneRequest struct {
 	UUIDs []string
 	// Overrides holds the overrides of the gang for which the lane is opened, or is nil.
 	Overrides *gang.Overrides
+	// ExtraMiB is added to the template's memory.
+	ExtraMiB int
 }
 
 // jobID returns the ID of the lane's pinned parent.
@@ -115,6 +117,7 @@ func pinTemplate(job *api.Job, req LaneRequest) (*api.Job, error) {
 		task.Resources = new(api.Resources)
 	}
 	scaleResources(task.Resources, new(validator).needPerGPU(job), req)
+	addMemory(task.Resources, req.ExtraMiB)
 	applyOverrides(group, req.Overrides)
 	if req.Overrides != nil {
 		markSingleUse(job)

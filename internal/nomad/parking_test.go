@@ -25,3 +25,15 @@ func TestCheckTemplate_ParkMemoryIsPartOfMemory(t *testing.T) {
 		t.Errorf("park_memory equal to the task's memory: got %v, want an error about park_memory", err)
 	}
 }
+
+func TestPinTemplate_AddsExtraMemory(t *testing.T) {
+	for memoryMax, wantMax := range map[int]int{0: 0, 3000: 3500, -1: -1} {
+		job := newTemplate("parks", "true")
+		r := &api.Resources{MemoryMB: new(2000), MemoryMaxMB: new(memoryMax)}
+		job.TaskGroups[0].Tasks[0].Resources = r
+		_, err := pinTemplate(job, LaneRequest{UUIDs: []string{"a"}, ExtraMiB: 500})
+		if err != nil || *r.MemoryMB != 2500 || *r.MemoryMaxMB != wantMax {
+			t.Errorf("memory_max = %d: got %d and %d MiB, %v; want 2500 and %d", memoryMax, *r.MemoryMB, *r.MemoryMaxMB, err, wantMax)
+		}
+	}
+}

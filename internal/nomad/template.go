@@ -31,7 +31,13 @@ const (
 	// MetaCPUPerGPU, in MHz, and MetaMemoryPerGPU, in MiB, scale a member's resources with its GPUs.
 	MetaCPUPerGPU    = "gangd_cpu_per_gpu"
 	MetaMemoryPerGPU = "gangd_memory_per_gpu"
+	// MetaNodeMemoryPercent is the template meta key for the part of a node's memory to which a lane with all of the
+	// node's GPUs grows, in order to park more models.
+	MetaNodeMemoryPercent = "gangd_node_memory_percent"
 )
+
+// maxNodeMemoryPercent leaves memory for the operating system, for which Nomad reserves none by default.
+const maxNodeMemoryPercent = 90
 
 // ErrNoTemplate indicates that the template's job does not exist or was stopped.
 var ErrNoTemplate = errors.New("no such template")
@@ -75,6 +81,8 @@ type Template struct {
 	User string
 	// ParkBytes is the template's park_memory, or 0.
 	ParkBytes int64
+	// NodeMemoryPercent is the template's gangd_node_memory_percent, or 0.
+	NodeMemoryPercent int
 	// PrivateNetwork is true if each lane has only a loopback network, so that members cannot reach each other.
 	PrivateNetwork bool
 	// LoadTogether is the template's load_together.
@@ -133,6 +141,7 @@ func (c *Client) Template(ctx context.Context, name string) (Template, error) {
 	t.RunAsTenant = settings.RunAsTenant
 	t.User = task.User
 	t.ParkBytes = settings.ParkBytes
+	t.NodeMemoryPercent, _ = strconv.Atoi(job.Meta[MetaNodeMemoryPercent])
 	t.PrivateNetwork = settings.PrivateNetwork
 	t.RunAsService = settings.RunAsService
 	t.Isolation = settings.Isolation
@@ -243,6 +252,11 @@ func (v *validator) checkJob(job *api.Job) {
 	if text, given := job.Meta[MetaMaxGPUs]; given {
 		if gpus, err := strconv.Atoi(text); err != nil || gpus < 1 {
 			v.addError("job > meta", "%s = %q is not a positive integer", MetaMaxGPUs, text)
+		}
+	}
+	if text, given := job.Meta[MetaNodeMemoryPercent]; given {
+		if percent, err := strconv.Atoi(text); err != nil || percent < 0 || percent > maxNodeMemoryPercent {
+			v.addError("job > meta", "%s = %q is not a whole number from 0 to %d", MetaNodeMemoryPercent, text, maxNodeMemoryPercent)
 		}
 	}
 	if text, given := job.Meta[MetaEstimate]; given {

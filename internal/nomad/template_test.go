@@ -44,6 +44,7 @@ func TestCheckTemplate(t *testing.T) {
 		"more meta required":   {func(j *api.Job) { j.ParameterizedJob.MetaRequired = []string{MetaLane, "x"} }, "job > parameterized"},
 		"periodic":             {func(j *api.Job) { j.Periodic = new(api.PeriodicConfig) }, "job > periodic"},
 		"multiregion":          {func(j *api.Job) { j.Multiregion = &api.Multiregion{Regions: []*api.MultiregionRegion{{}}} }, "job > multiregion"},
+		"all of a node":        {func(j *api.Job) { j.Meta = map[string]string{MetaNodeMemoryPercent: "100"} }, "job > meta"},
 		"a bad GPU limit":      {func(j *api.Job) { j.Meta = map[string]string{MetaMaxGPUs: "0"} }, "job > meta"},
 		"a bad estimate":       {func(j *api.Job) { j.Meta = map[string]string{MetaEstimate: "soon"} }, "job > meta"},
 		"two groups":           {func(j *api.Job) { j.TaskGroups = append(j.TaskGroups, group(gangTemplate())) }, "job"},

@@ -25,6 +25,15 @@ type backgroundLoad struct {
 
 func (ls *laneSet) parkingEnabled() bool { return ls != nil && ls.world.scenario.ParkedModels > 0 }
 
+// slots returns how many models a lane can park.
+func (ls *laneSet) slots(l *lane) int {
+	s := ls.world.scenario
+	if s.OnlyWholeNodesPark && l.gpus.Count() < len(l.node.spec.GPUs) {
+		return 0
+	}
+	return s.ParkedModels
+}
+
 // canSwitch reports whether a lane can switch to another model instead of being closed.
 func (ls *laneSet) canSwitch(l *lane, key string) bool {
 	return ls.parkingEnabled() && l != nil && key != "" && key != l.key && gang.FamilyOfLaneKey(key) == gang.FamilyOfLaneKey(l.key)
@@ -70,7 +79,7 @@ func (ls *laneSet) setupTime(w *world, j *job, d scheduler.Start) (longest time.
 func (ls *laneSet) switchTo(l *lane, spec *gang.Spec, ranking []string) {
 	key := spec.LaneKey()
 	ram := &l.ram
-	slots := ls.world.scenario.ParkedModels
+	slots := ls.slots(l)
 	l.loadedAt = ls.world.now + ls.switchTime(l, key)
 	if !slices.Contains(ram.parked, key) {
 		ram.background = nil // a lane loads one model at a time
@@ -101,7 +110,7 @@ func (ls *laneSet) report(l *lane) {
 	}
 	ev := scheduler.Parked{
 		Place:  gang.Member{Node: l.node.spec.ID, GPUs: l.gpus.Indexes()},
-		Models: slices.Clone(l.ram.parked), Slots: ls.world.scenario.ParkedModels,
+		Models: slices.Clone(l.ram.parked), Slots: ls.slots(l),
 	}
 	if b := l.ram.background; b != nil {
 		ev.Loading = b.key
@@ -122,7 +131,7 @@ func (ls *laneSet) loadInBackground(d scheduler.Preload) error {
 	ram := &l.ram
 	model := gang.ModelOfLaneKey(d.Model)
 	ram.parked = slices.DeleteFunc(ram.parked, func(key string) bool { return key == d.Evict })
-	if !ls.canSwitch(l, d.Model) || slices.Contains(ram.parked, d.Model) || ram.background != nil || len(ram.parked) >= w.scenario.ParkedModels {
+	if !ls.canSwitch(l, d.Model) || slices.Contains(ram.parked, d.Model) || ram.background != nil || len(ram.parked) >= ls.slots(l) {
 		return fmt.Errorf("the scheduler ordered an invalid background load of model %s on node %s", model, d.Place.Node)
 	}
 	load := &backgroundLoad{d.Model, max(w.now, l.loadedAt) + w.models[model].Load}

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"reflect"
 	"testing"
 	"time"
@@ -41,6 +42,32 @@ func TestParking_TimeToFirstStep(t *testing.T) {
 		lives, _ := checkedRun(t, s, Forever)
 		if last := lives[len(lives)-1]; last.FirstStep-last.Gang.At != c.firstStep || last.Wakes != c.wakes {
 			t.Errorf("%s: first step after %s with %d wakes, want %s and %d", name, last.FirstStep-last.Gang.At, last.Wakes, c.firstStep, c.wakes)
+		}
+	}
+}
+
+func TestParking_ByDefaultOnlyOnWholeNodes(t *testing.T) {
+	for name, c := range map[string]struct {
+		nodeGPUs int
+		block    string
+		wakes    int
+	}{
+		"a whole node":                     {4, "", 1},
+		"a part of a node":                 {7, "", 0},
+		"a part of a node, with the block": {7, "parking { models = 1 }\n", 1},
+		"disabled":                         {4, "parking { models = 0 }\n", 0},
+	} {
+		src := fmt.Sprintf("cluster {\n node \"n\" { gpus = %d }\n}\n", c.nodeGPUs) + c.block
+		src += "model \"a\" { load = \"40s\" }\nmodel \"b\" { load = \"40s\" }\n"
+		src += gangBlock("first", "0s", 4, `model = "a"`) + gangBlock("second", "60s", 4, `model = "b"`) + gangBlock("last", "120s", 4, `model = "a"`)
+		s, err := config.ParseScenario("parking.hcl", []byte(src))
+		if err != nil {
+			t.Fatal(err)
+		}
+		useDefaultParking(s)
+		lives, _ := checkedRun(t, s, Forever)
+		if got := lives[2].Wakes; got != c.wakes {
+			t.Errorf("%s: %d wakes, want %d", name, got, c.wakes)
 		}
 	}
 }

@@ -155,11 +155,20 @@ func (e *timedEngine) threadTime() time.Duration {
 	return time.Duration(t.Nano())
 }
 
-// BenchmarkPeakHour uses the agent's defaults: lanes take a second to open, and wait codes are tracked.
-func BenchmarkPeakHour(b *testing.B) { benchPeakHour(b, false) }
+// BenchmarkPeakHour uses the defaults: lanes take a second to open and park models, and wait codes are tracked.
+func BenchmarkPeakHour(b *testing.B) { benchPeakHour(b, true) }
 
-// BenchmarkParking is the peak hour with parking.
-func BenchmarkParking(b *testing.B) { benchPeakHour(b, true) }
+// BenchmarkNoParking is the peak hour with a runner that cannot park.
+func BenchmarkNoParking(b *testing.B) { benchPeakHour(b, false) }
+
+// useDefaultParking gives a scenario the lanes that `gangd trace` would.
+func useDefaultParking(s *config.Scenario) {
+	s.UseAgentDefaults()
+	s.UseDefaultParking()
+	for _, g := range s.Gangs {
+		g.Spec.Template = s.TemplateFor("")
+	}
+}
 
 // benchPeakHour runs one seed in each iteration, starting at 1, and reports the means.
 func benchPeakHour(b *testing.B, parks bool) {
@@ -173,7 +182,7 @@ func benchPeakHour(b *testing.B, parks bool) {
 			for b.Loop() {
 				s := seededPeakHour(b, nodes, uint64(len(goodputs)+1))
 				if parks {
-					withParking(s)
+					useDefaultParking(s)
 				}
 				e.Engine = scheduler.New(peakRules(s))
 				goodput, delay := runPeakHour(b, s, e)

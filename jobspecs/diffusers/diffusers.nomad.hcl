@@ -5,8 +5,12 @@
 #
 # docs/reference/diffusers.md lists the settings. Set them with, for example, -var 'env={GANGRUN_DEVICE="cpu"}'.
 #
-# Each GPU holds the whole model, about 69 GB for Wan 2.2 A14B. A lane that parks keeps one more copy of each model in host RAM,
-# the active one included. The defaults hold one A14B model. For three, add -var memory=262144 -var park_memory=200GiB.
+# Each GPU holds the whole model, about 69 GB for Wan 2.2 A14B. A lane also keeps a copy of each of its models in host RAM, so
+# that it can switch between them without loading. By default a lane has 128 GiB: 56 for the ranks, and 72 for models, which
+# holds one A14B. A lane with all GPUs of a larger node takes half of the node's memory, and the increase is for models. On a
+# node with 1 TiB, it holds six A14B.
+#
+# If you set memory or park_memory, all lanes have a fixed size. On a workstation, use for example -var memory=32768.
 
 variable "command" {
   type        = string
@@ -40,14 +44,14 @@ variable "env" {
 
 variable "memory" {
   type        = number
-  default     = 131072
-  description = "MiB of host RAM for all ranks of a lane together, park_memory included."
+  default     = 0
+  description = "MiB of host RAM for all ranks of a lane together, park_memory included. 0 selects the default."
 }
 
 variable "park_memory" {
   type        = string
-  default     = "72GiB"
-  description = "The part of memory that holds models, the active one included. A14B needs 65 GiB. Empty disables parking."
+  default     = "auto"
+  description = "The part of memory that holds models, the active one included, such as 200GiB. A14B needs 65 GiB. Empty disables parking."
 }
 
 variable "stop_timeout" {
@@ -67,6 +71,14 @@ variable "user" {
   description = "An account on the nodes that runs the ranks. If empty, gangd's unprivileged service user does."
 }
 
+locals {
+  memory = var.memory == 0 ? 131072 : var.memory
+
+  # 72 GiB, or the same fraction of a smaller lane.
+  default_park_memory = format("%dMiB", floor(min(local.memory, 131072) * 72 / 128))
+  park_memory         = var.park_memory == "auto" ? local.default_park_memory : var.park_memory
+}
+
 job "diffusers" {
   type        = "batch"
   datacenters = var.datacenters
@@ -76,9 +88,11 @@ job "diffusers" {
     meta_required = ["gangd_lane"]
   }
 
-  # Wan 2.2 at 720p, with 81 frames and 40 steps, on eight H100.
   meta {
+    # Wan 2.2 at 720p, with 81 frames and 40 steps, on eight H100.
     gangd_estimate = "160s"
+
+    gangd_node_memory_percent = var.memory == 0 && var.park_memory == "auto" ? 50 : 0
   }
 
   group "member" {
@@ -103,14 +117,14 @@ job "diffusers" {
         processes     = "gpu"
         ready_timeout = "15m" # A14B reads about 120 GB from disk
         stop_timeout  = var.stop_timeout
-        park_memory   = var.park_memory == "" ? null : var.park_memory
+        park_memory   = local.park_memory == "" ? null : local.park_memory
         run_as        = var.user == "" ? "service" : ""
       }
 
       # For all ranks of a member together.
       resources {
         cpu    = 8000
-        memory = var.memory
+        memory = local.memory
       }
     }
   }

@@ -25,19 +25,20 @@ func TestReference_PageIsCurrent(t *testing.T) {
 	}
 	runVariables := slices.Concat(taskconfig.RunVariables, []string{taskconfig.ParamPrefix + "name", gang.PortPrefix + "label"})
 	configtest.Page{Name: "template.md", Package: "plugins/settings", Parts: map[string]string{
-		"task":         taskList(t),
-		"overrides":    configtest.Wrap(configtest.Names(gang.OverrideNames) + "."),
-		"metaLane":     nomad.MetaLane,
-		"metaEstimate": nomad.MetaEstimate,
-		"metaMaxGPUs":  nomad.MetaMaxGPUs,
-		"metaCPU":      nomad.MetaCPUPerGPU,
-		"metaMemory":   nomad.MetaMemoryPerGPU,
-		"variables":    configtest.List(t, variables),
-		"runVariables": configtest.Wrap(configtest.Names(runVariables) + "."),
-		"common":       settingList(t, common),
-		"driver":       settingList(t, Driver),
-		"device":       settingList(t, Device),
-		"autoscaler":   autoscalerList(t),
+		"task":           taskList(t),
+		"overrides":      configtest.Wrap(configtest.Names(gang.OverrideNames) + "."),
+		"metaLane":       nomad.MetaLane,
+		"metaEstimate":   nomad.MetaEstimate,
+		"metaMaxGPUs":    nomad.MetaMaxGPUs,
+		"metaCPU":        nomad.MetaCPUPerGPU,
+		"metaMemory":     nomad.MetaMemoryPerGPU,
+		"metaNodeMemory": nomad.MetaNodeMemoryPercent,
+		"variables":      configtest.List(t, variables),
+		"runVariables":   configtest.Wrap(configtest.Names(runVariables) + "."),
+		"common":         settingList(t, common),
+		"driver":         settingList(t, Driver),
+		"device":         settingList(t, Device),
+		"autoscaler":     autoscalerList(t),
 	}}.Check(t, *update)
 }
 

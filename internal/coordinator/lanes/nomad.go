@@ -120,7 +120,7 @@ func (p *Pool) Dispatch(limit int) {
 		if l.rec.State == gang.LaneOpening {
 			p.inFlight = append(p.inFlight, submittedLane{l.Lane, p.step.Now().Add(placementTimeout)})
 			p.step.AddAction(msg.OpenLane{Lane: l.rec.ID, Template: l.rec.Template, TemplateVersion: l.rec.TemplateVersion,
-				Node: l.rec.Node, UUIDs: l.rec.UUIDs, Job: l.rec.Job, Overrides: l.overrides})
+				Node: l.rec.Node, UUIDs: l.rec.UUIDs, Job: l.rec.Job, Overrides: l.overrides, ExtraMiB: l.rec.ExtraMiB})
 		}
 	}
 }

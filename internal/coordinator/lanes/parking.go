@@ -130,14 +130,6 @@ func (p *Pool) ObserveParking(l *Lane, in msg.KeeperParking) (differs bool) {
 	return in.Model != l.rec.Model
 }
 
-// applyParkBudget sets a new lane's parking budget, once the park_memory of its template version is known.
-func (p *Pool) applyParkBudget(l *Lane, spec *gang.Spec) {
-	bytes, known := p.templates.ParkBytes(l.rec.Template, l.rec.TemplateVersion)
-	if known && bytes != l.rec.ParkBytes && spec.Model != "" && spec.Overrides == nil && spec.Reuse != gang.ReuseNever {
-		p.edit(l).ParkBytes = bytes
-	}
-}
-
 // preloadBackoff is how long a lane gets no preload after one that did not take effect.
 const preloadBackoff = 10 * time.Second
 

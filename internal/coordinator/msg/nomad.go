@@ -18,6 +18,8 @@ type OpenLane struct {
 	Job             string
 	// Overrides are the overrides of the gang that the lane is opened for, or nil.
 	Overrides *gang.Overrides
+	// ExtraMiB is added to the template's memory.
+	ExtraMiB int
 }
 
 // PurgeLane removes a lane's jobs from Nomad.

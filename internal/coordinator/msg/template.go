@@ -44,6 +44,8 @@ type Template struct {
 	User string
 	// ParkBytes is the template's park_memory, or 0.
 	ParkBytes int64
+	// NodeMemoryPercent is the template's gangd_node_memory_percent, or 0.
+	NodeMemoryPercent int
 	// PrivateNetwork is true if members cannot reach each other.
 	PrivateNetwork bool
 	// LoadTogether is the template's load_together.
@@ -182,10 +184,11 @@ type ProbeTemplate struct{ Name string }
 
 // TemplateProbed holds a template's version, or an error that wraps ErrTemplate if the template is unusable.
 type TemplateProbed struct {
-	Name      string
-	Version   uint64
-	ParkBytes int64
-	Err       error
+	Name              string
+	Version           uint64
+	ParkBytes         int64
+	NodeMemoryPercent int
+	Err               error
 }
 
 // ErrTemplate is wrapped by Nomad errors that the template caused.

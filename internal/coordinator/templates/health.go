@@ -109,7 +109,7 @@ func (r *Registry) HandleProbeResult(in msg.TemplateProbed) (changed bool) {
 		tmpl.hold.probeLater(r.step.Now())
 		return false
 	}
-	tmpl.park.update(in.Version, in.ParkBytes)
+	tmpl.park.update(in.Version, Parking{Bytes: in.ParkBytes, NodeMemoryPercent: in.NodeMemoryPercent})
 	changed = tmpl.hold.why != ""
 	if changed {
 		tmpl.hold.why = ""

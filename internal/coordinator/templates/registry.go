@@ -30,16 +30,22 @@ type template struct {
 	park      parkBudget
 }
 
-// parkBudget is the park_memory of one version of a template. It is not part of a gang's
+// Parking holds a template's park_memory and gangd_node_memory_percent.
+type Parking struct {
+	Bytes             int64
+	NodeMemoryPercent int
+}
+
+// parkBudget is the Parking of one version of a template. It is not part of a gang's
 // specification, because it must match the memory of the version that a lane is opened from.
 type parkBudget struct {
 	version uint64
-	bytes   int64
+	parking Parking
 }
 
-func (b *parkBudget) update(version uint64, bytes int64) {
+func (b *parkBudget) update(version uint64, parking Parking) {
 	if version >= b.version {
-		*b = parkBudget{version, bytes}
+		*b = parkBudget{version, parking}
 	}
 }
 
@@ -88,16 +94,16 @@ func (r *Registry) DropVersion(name string, version uint64) {
 func (r *Registry) Read(name string, t msg.Template) {
 	if tmpl := r.byName[name]; tmpl != nil {
 		r.raiseVersion(tmpl, t.Version)
-		tmpl.park.update(t.Version, t.ParkBytes)
+		tmpl.park.update(t.Version, Parking{Bytes: t.ParkBytes, NodeMemoryPercent: t.NodeMemoryPercent})
 	}
 }
 
-// ParkBytes returns the park_memory of a version, if that is known.
-func (r *Registry) ParkBytes(name string, version uint64) (bytes int64, ok bool) {
+// Parking returns the settings of a version, if they are known.
+func (r *Registry) Parking(name string, version uint64) (parking Parking, ok bool) {
 	if tmpl := r.byName[name]; tmpl != nil && tmpl.park.version == version {
-		return tmpl.park.bytes, true
+		return tmpl.park.parking, true
 	}
-	return 0, false
+	return Parking{}, false
 }
 
 // Names lists the templates in use, sorted.

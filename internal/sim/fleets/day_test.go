@@ -111,6 +111,7 @@ func must[T any](value T, err error) T {
 
 func syntheticDay(tb testing.TB, videos int, cluster string) *Comparison {
 	csv := dayTrace(*daySeed, videos)
+	cluster += "\nparking { models = 0 }\n" // the planner must also serve runners that cannot park
 	if *dayExport != "" {
 		for name, text := range map[string]string{"day.csv": csv, "cluster.hcl": cluster} {
 			if err := os.WriteFile(filepath.Join(*dayExport, name), []byte(text), 0o644); err != nil {

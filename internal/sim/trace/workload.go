@@ -21,9 +21,9 @@ type Workload struct {
 	Checkpoint *gang.Checkpoint
 }
 
-// Scenario returns a copy of a scenario with the workload in place of its gangs. Lanes open and close as in the
-// agent. widened counts the jobs whose GPUs were rounded up to divide evenly among their nodes. If a job is not a
-// valid gang, the error is an *Error.
+// Scenario returns a copy of a scenario with the workload in place of its gangs. Lanes open, close and park as
+// they do by default. widened counts the jobs whose GPUs were rounded up to divide evenly among their nodes. If a job
+// is not a valid gang, the error is an *Error.
 func (w *Workload) Scenario(base *config.Scenario) (s *config.Scenario, widened int, err error) {
 	for _, r := range w.Tiers {
 		if err := checkTier(r.Tier, &base.Rules); err != nil {
@@ -33,6 +33,9 @@ func (w *Workload) Scenario(base *config.Scenario) (s *config.Scenario, widened 
 	s = new(*base)
 	s.Gangs = make([]config.ScenarioGang, 0, len(w.Jobs))
 	s.UseAgentDefaults()
+	if slices.ContainsFunc(w.Jobs, func(j Job) bool { return j.Model != "" }) {
+		s.UseDefaultParking()
+	}
 	s.Rules.Models = withLoadTimes(base.Rules.Models, w.Jobs)
 	s.Events = slices.DeleteFunc(slices.Clone(base.Events), func(e config.ScenarioEvent) bool { return e.Kind == config.Cancel })
 	maxNodeGPUs := 0

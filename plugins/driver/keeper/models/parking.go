@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -172,11 +173,14 @@ func (p *Parking) closeModel(id int) {
 	}
 }
 
-// closeModels frees the memory of a lane whose ranks have ended.
+// closeModels frees the memory of a lane whose ranks have ended. The kernel takes seconds to free a large model, and the
+// next lane waits for that, so all models are freed in parallel.
 func (p *Parking) closeModels(laneDir lane.Dir) {
+	var closing sync.WaitGroup
 	for id := range p.openModels.snapshot() {
-		p.closeModel(id)
+		closing.Go(func() { p.closeModel(id) })
 	}
+	closing.Wait()
 	if err := laneDir.RemoveSharedMemory(); err != nil {
 		p.Log.Warn("failed to free the lane's shared memory", "error", err)
 	}
