@@ -1,6 +1,7 @@
 package container
 
 import (
+	"fmt"
 	"io"
 	"path/filepath"
 	"regexp"
@@ -20,6 +21,9 @@ const mpsPipes = "/tmp/nvidia-mps"
 // versionedCUDA matches the file name of a driver's libcuda, but not that of the CUDA toolkit's stub.
 var versionedCUDA = regexp.MustCompile(`^libcuda\.so\.(\d{3,}\.[\d.]+)$`)
 
+// systemLibraryDirs are the distributions' directories for 64-bit libraries.
+var systemLibraryDirs = []string{"/usr/lib64", "/usr/lib/x86_64-linux-gnu", "/usr/lib/aarch64-linux-gnu"}
+
 // cdiEdits is the part of NVIDIA's Container Device Interface (CDI) specification that gangd applies.
 //
 // It leaves out the device nodes and their hooks, because a container has the lane's /dev and device filter. The
@@ -29,9 +33,6 @@ type cdiEdits struct {
 	links []symlink
 }
 
-// symlink is a symbolic link to create in a container.
-type symlink struct{ path, target string }
-
 // newLibraryLocator returns the NVIDIA Container Toolkit's search for the host's libraries. It also silences the
 // toolkit, which logs to stderr, where the keeper expects Main's response.
 func newLibraryLocator() lookup.Locator {
@@ -39,23 +40,26 @@ func newLibraryLocator() lookup.Locator {
 	return lookup.NewLibraryLocator()
 }
 
-// installedVersion returns the version of the driver that the host's programs load, or "" if there is none. Files of
-// other versions may be left over from an upgrade.
-func installedVersion(libraries lookup.Locator) string {
+// installedCUDA returns the path and version of the libcuda that the host's programs load, or "" if there is none.
+// Files of other versions may be left over from an upgrade.
+func installedCUDA(libraries lookup.Locator) (path, version string) {
 	paths, _ := libraries.Locate("libcuda.so.1") // an error means that there is none
 	for _, path := range paths {
 		if match := versionedCUDA.FindStringSubmatch(filepath.Base(path)); match != nil {
-			return match[1]
+			return path, match[1]
 		}
 	}
-	return ""
+	return "", ""
 }
 
-// discoverEdits asks the NVIDIA Container Toolkit what a container needs from a driver.
-func discoverEdits(version string) (cdiEdits, error) {
+// discoverEdits asks the NVIDIA Container Toolkit what a container needs from the driver whose libcuda is at cudaPath.
+func discoverEdits(cudaPath, version string) (cdiEdits, error) {
 	toolkit, err := nvcdi.New(
 		nvcdi.WithMode(nvcdi.ModeNvml),
 		nvcdi.WithNvmlLib(versionOnlyNVML{version: version}),
+		// The default search misses libcuda if a system directory has only the rest of the driver, as with Debian's
+		// Tesla packages. It also resolves the whole linker cache several times.
+		nvcdi.WithLibrarySearchPaths(append([]string{filepath.Dir(cudaPath)}, systemLibraryDirs...)),
 		nvcdi.WithFeatureFlags(nvcdi.FeatureDisableNvsandboxUtils),
 	)
 	if err != nil {
@@ -68,8 +72,11 @@ func discoverEdits(version string) (cdiEdits, error) {
 	var edits cdiEdits
 	for _, m := range common.Mounts {
 		if m.HostPath != mpsPipes {
-			edits.binds = append(edits.binds, Bind{Source: m.HostPath, Target: m.ContainerPath, ReadOnly: true})
+			edits.binds = append(edits.binds, Bind{Source: m.HostPath, Target: mountTarget(m.HostPath, m.ContainerPath), ReadOnly: true})
 		}
+	}
+	if !slices.ContainsFunc(edits.binds, func(b Bind) bool { return b.Source == cudaPath }) {
+		return cdiEdits{}, fmt.Errorf("the NVIDIA Container Toolkit's library did not select %s", cudaPath)
 	}
 	for _, hook := range common.Hooks {
 		if slices.Contains(hook.Args, string(nvcdi.CreateSymlinksHook)) {
@@ -77,6 +84,20 @@ func discoverEdits(version string) (cdiEdits, error) {
 		}
 	}
 	return edits, nil
+}
+
+// mountTarget returns a file's path in a container. That is the toolkit's choice, except where images rely on another.
+func mountTarget(hostPath, toolkitPath string) string {
+	name := filepath.Base(toolkitPath)
+	switch {
+	case strings.HasPrefix(toolkitPath, "/etc/vulkan/"):
+		// VK_ICD_FILENAMES may name the host's path. An image's own manifest there must also be covered, or Vulkan
+		// would list each GPU twice.
+		return hostPath
+	case strings.HasPrefix(name, "nvidia-") && filepath.Ext(name) == "": // a program, such as nvidia-smi
+		return filepath.Join("/usr/bin", name)
+	}
+	return toolkitPath
 }
 
 // parseLinks parses the arguments of the hook create-symlinks, which has "--link TARGET::PATH" for each link.

@@ -1,8 +1,6 @@
 package container
 
 import (
-	"errors"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -31,11 +29,22 @@ func linkNGCCompat(hostVersion string) error {
 	if !prefersCompat(ngcCompatDir, hostVersion) {
 		return nil
 	}
-	err := os.Symlink(ngcCompatDir, ngcCompatLink)
-	if errors.Is(err, fs.ErrExist) {
-		return nil
+	return symlink{path: ngcCompatLink, target: ngcCompatDir}.createIfMissing()
+}
+
+// preferredCompatLibraries returns the names, such as "libcuda", of the image's libraries that replace the host's.
+func preferredCompatLibraries(hostVersion string) map[string]bool {
+	names := make(map[string]bool)
+	for _, dir := range []string{compatDir, ngcCompatDir} {
+		if !prefersCompat(dir, hostVersion) {
+			continue
+		}
+		paths, _ := filepath.Glob(dir + "/lib*.so*")
+		for _, path := range paths {
+			names[libraryName(path)] = true
+		}
 	}
-	return err
+	return names
 }
 
 // prefersCompat reports whether to use the compatibility library in dir. The NVIDIA Container Toolkit decides

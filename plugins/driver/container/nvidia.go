@@ -3,14 +3,12 @@ package container
 import (
 	"cmp"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
 
-	securejoin "github.com/cyphar/filepath-securejoin"
 	"golang.org/x/sys/unix"
 )
 
@@ -42,9 +40,10 @@ type driver struct {
 // that ran under Apptainer may rely.
 func findDriver(withFallback bool) (driver, error) {
 	libraries := newLibraryLocator()
-	d := driver{version: installedVersion(libraries)}
+	cudaPath, version := installedCUDA(libraries)
+	d := driver{version: version}
 	if d.version != "" {
-		edits, err := discoverEdits(d.version)
+		edits, err := discoverEdits(cudaPath, d.version)
 		if err != nil {
 			return driver{}, fmt.Errorf("find the files of NVIDIA driver %s: %w", d.version, err)
 		}
@@ -85,6 +84,12 @@ func isLibrary(path string) bool {
 	return matches
 }
 
+// libraryName returns a library's file name without ".so" and the version.
+func libraryName(path string) string {
+	name, _, _ := strings.Cut(filepath.Base(path), ".so")
+	return name
+}
+
 func inDriverDir(path string) string { return filepath.Join(DriverDir, filepath.Base(path)) }
 
 func findLdconfig() string {
@@ -98,11 +103,15 @@ func findLdconfig() string {
 // install does the work of the toolkit's hooks create-symlinks, enable-cuda-compat and update-ldcache, once the binds
 // are mounted.
 func (d driver) install() error {
-	err := os.MkdirAll(DriverDir, 0o755)
+	_, err := makeDir(DriverDir)
 	if err != nil || len(d.binds) == 0 {
 		return err
 	}
+	compatLibraries := preferredCompatLibraries(d.version)
 	for _, link := range d.links {
+		if filepath.Dir(link.path) != DriverDir && compatLibraries[libraryName(link.path)] {
+			continue // the link would win over the compatibility library if LD_LIBRARY_PATH has its directory
+		}
 		if err := link.create(); err != nil {
 			return fmt.Errorf("link the NVIDIA driver's %s: %w", link.path, err)
 		}
@@ -114,17 +123,18 @@ func (d driver) install() error {
 	if err := updateLinkerCache(preferredDirs); err != nil {
 		return err
 	}
+	if d.version != "" {
+		linkForCompilers(filepath.Join(preferredDirs[0], "libcuda.so.1"))
+	}
 	return linkNGCCompat(d.version)
 }
 
-// create creates the link, and replaces any file that the image has at its path.
-func (s symlink) create() error {
-	dir, err := securejoin.SecureJoin("/", filepath.Dir(s.path)) // also follows a link to a missing directory
-	if err != nil {
-		return err
+// linkForCompilers adds libcuda.so to the image's system directories, where "cc -lcuda" looks for it.
+func linkForCompilers(cudaPath string) {
+	for _, dir := range systemLibraryDirs {
+		// An image has only some of the directories, and may have a libcuda.so of its own.
+		_ = symlink{path: filepath.Join(dir, "libcuda.so"), target: cudaPath}.createIfMissing()
 	}
-	path := filepath.Join(dir, filepath.Base(s.path))
-	return cmp.Or(os.MkdirAll(dir, 0o755), ignoreMissing(os.Remove(path)), os.Symlink(s.target, path))
 }
 
 // updateLinkerCache rebuilds the container's linker cache, with preferredDirs before the image's directories.
@@ -132,16 +142,18 @@ func updateLinkerCache(preferredDirs []string) error {
 	// The host's ldconfig knows only its own distribution's default directories.
 	multiarchDirs, _ := filepath.Glob("/usr/lib/*-linux-gnu")
 	config := slices.Concat(preferredDirs, []string{"include /etc/ld.so.conf"}, multiarchDirs, []string{"/lib64", "/usr/lib64", "/lib", "/usr/lib", fallbackDir})
-	err := cmp.Or(
-		os.RemoveAll("/etc/ld.so.cache"),
+	cache, err := clearPath("/etc/ld.so.cache")
+	if err != nil {
+		return err
+	}
+	err = cmp.Or(
 		writeLines(hostLdconfig+".conf", config),
-		os.MkdirAll("/etc/ld.so.conf.d", 0o755),
 		writeLines("/etc/ld.so.conf.d/00-gangd.conf", preferredDirs), // for the image's ldconfig, which package managers run
 	)
 	if err != nil {
 		return err
 	}
-	cmd := exec.Command(hostLdconfig, "-f", hostLdconfig+".conf", "-C", "/etc/ld.so.cache")
+	cmd := exec.Command(hostLdconfig, "-f", hostLdconfig+".conf", "-C", cache)
 	cmd.SysProcAttr = &syscall.SysProcAttr{AmbientCaps: []uintptr{unix.CAP_DAC_OVERRIDE}}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("ldconfig: %v: %.500s", err, out)
@@ -150,5 +162,5 @@ func updateLinkerCache(preferredDirs []string) error {
 }
 
 func writeLines(path string, lines []string) error {
-	return os.WriteFile(path, []byte(strings.Join(lines, "\n")+"\n"), 0o644)
+	return replaceFile(path, strings.Join(lines, "\n")+"\n")
 }

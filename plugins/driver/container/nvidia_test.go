@@ -1,6 +1,9 @@
 package container
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 // library defines the shell function "library PATH SONAME TEXT [NOTE]", which builds a library that prints TEXT when
 // it is loaded.
@@ -92,6 +95,50 @@ func TestDriver_NGC(t *testing.T) {
 	}
 }
 
+// Many images have the system's directory in LD_LIBRARY_PATH, which the linker searches before its cache.
+func TestDriver_CompatBeatsTheHostsDirectory(t *testing.T) {
+	l := newLab(t)
+	l.installFakeDriver(`library host/libnvidia-ml.so.570.86.10 libnvidia-ml.so.1 host-nvml
+		library host/libnvidia-nvvm.so.570.86.10 libnvidia-nvvm.so.4 host-nvvm
+		for dir in cuda/usr/local/cuda/compat ngc/usr/local/cuda/compat/lib.real; do
+			library $dir/libcuda.so.580.65.06 libcuda.so.1 compat
+			library $dir/libnvidia-nvvm.so.580.65.06 libnvidia-nvvm.so.4 compat-nvvm
+		done`)
+	const searchPath = "LD_LIBRARY_PATH=/usr/lib64:/usr/local/cuda/compat/lib"
+	for _, layer := range []string{"cuda", "ngc"} {
+		l.requireOutput(l.create(l.open(Config{}, layer)), "load libcuda.so.1 libnvidia-nvvm.so.4 /usr/lib64/libnvidia-ml.so.1 # "+layer,
+			"compat compat-nvvm host-nvml", searchPath)
+	}
+	l.requireOutput(l.create(l.open(Config{}, "cuda")), "load libcuda.so", "compat", searchPath)
+}
+
+// "cc -lcuda" searches the image's default directories, and not the linker's cache.
+func TestDriver_LinkForCompilers(t *testing.T) {
+	l := newLab(t)
+	l.installFakeDriver(`rm host/*; library opt/libcuda.so.570.86.10 libcuda.so.1 cuda
+		mkdir -p debian/usr/lib/x86_64-linux-gnu rpm/usr/lib64`)
+	for layer, dir := range map[string]string{"debian": "/usr/lib/x86_64-linux-gnu", "rpm": "/usr/lib64"} {
+		l.requireOutput(l.create(l.open(Config{}, layer)), "load "+dir+"/libcuda.so", "cuda")
+	}
+}
+
+// While a container is set up, /proc/self/fd has its volumes, which are not read-only yet.
+func TestDriver_ImageLinksDoNotReachVolumes(t *testing.T) {
+	l := newLab(t)
+	l.installFakeDriver(`mkdir -m 777 volume; echo data >volume/file; chmod 666 volume/file
+		mkdir -p file/etc/ld.so.conf.d file/run/gangd-driver dir/etc
+		ln -s /proc/self/fd/40/file file/etc/ld.so.conf.d/00-gangd.conf
+		ln -s /proc/self/fd/40/file file/run/gangd-driver/ldconfig.conf
+		ln -s /proc/self/fd/40 dir/etc/ld.so.conf.d`)
+	var volumes []Bind
+	for range 40 { // one of them gets descriptor 40
+		volumes = append(volumes, Bind{Source: l.path("volume"), Target: "/volume", ReadOnly: true})
+	}
+	for _, layer := range []string{"file", "dir"} {
+		l.requireOutput(l.create(l.open(Config{}, layer), volumes...), "ls /volume; cat /volume/file; load libcuda.so.1 # "+layer, "file data host-cuda")
+	}
+}
+
 // On a GeForce, the compatibility library fails with CUDA's error 804.
 func TestDriver_GeForceKeepsTheHostsLibrary(t *testing.T) {
 	l := newLab(t)
@@ -122,13 +169,14 @@ func TestDriver_Manifests(t *testing.T) {
 		echo /usr/lib64/libnvidia-opencl.so.1 >etc/OpenCL/vendors/nvidia.icd`)
 	c := l.create(l.open(Config{User: "app"}))
 	for manifest, want := range map[string]string{
-		"/etc/vulkan/icd.d/nvidia_icd.json":               "vulkan",
+		"/usr/share/vulkan/icd.d/nvidia_icd.json":         "vulkan",
 		"/usr/share/glvnd/egl_vendor.d/10_nvidia.json":    "egl",
 		"/etc/vulkan/implicit_layer.d/nvidia_layers.json": "layer",
 		"/etc/OpenCL/vendors/nvidia.icd":                  "opencl",
 	} {
 		l.requireOutput(c, `load $(sed 's/.*library_path": "//; s/".*//' `+manifest+`); true`, want)
 	}
+	l.requireOutput(c, "denied ls /etc/vulkan/icd.d/*", "") // a second manifest would list each GPU twice
 }
 
 // The layouts are those of NVIDIA's RPMs, of Debian's packages, and of an installation that only the linker's cache knows.
@@ -156,6 +204,35 @@ func TestFindDriver_HostLayouts(t *testing.T) {
 				"cuda nvml nvvm egl-gbm none cuda allocator vdpau smi", "LAB="+l.dir)
 		})
 	}
+}
+
+// Debian's Tesla packages keep libcuda and NVML in a directory of their own, and other libraries in its parent.
+func TestFindDriver_SplitLayout(t *testing.T) {
+	l := newLab(t)
+	l.installFakeDriver(`rm host/*; dir=usr/lib/x86_64-linux-gnu
+		library $dir/nvidia/tesla-470/libcuda.so.470.256.02 libcuda.so.1 cuda
+		library $dir/nvidia/tesla-470/libnvidia-ml.so.470.256.02 libnvidia-ml.so.1 nvml
+		library $dir/libnvidia-glcore.so.470.256.02 libnvidia-glcore.so.1 glcore
+		library usr/lib/i386-linux-gnu/libnvidia-glcore.so.470.256.02 libnvidia-glcore.so.1 i386
+		ln -s nvidia/tesla-470/libcuda.so.1 nvidia/tesla-470/libnvidia-ml.so.1 $dir`)
+	l.requireOutput(l.create(l.open(Config{})), "load libcuda.so.1 libnvidia-ml.so.1 libnvidia-glcore.so.1", "cuda nvml glcore")
+}
+
+// The toolkit reads a directory's name as a pattern, so it misses this libcuda. The job must not fall back to the CPU.
+func TestFindDriver_FailsWithoutCUDA(t *testing.T) {
+	l := newLab(t)
+	l.installFakeDriver(`mkdir 'host/[a]'; mv host/libcuda.so.570.86.10 'host/[a]'; ln -sf '[a]/libcuda.so.570.86.10' host/libcuda.so.1
+		library host/libnvidia-ml.so.570.86.10 libnvidia-ml.so.1 nvml`)
+	_, err := l.open(Config{}).Create(l.Context(), Spec{Dir: "/", Program: "sh"})
+	if err == nil || !strings.Contains(err.Error(), "[a]/libcuda.so.570.86.10") {
+		t.Errorf("got %v, want an error that names the library", err)
+	}
+}
+
+func TestFindDriver_ProgramsAreInUsrBin(t *testing.T) {
+	l := newLab(t)
+	l.installFakeDriver(`mkdir -p usr/local/bin; printf '#!/bin/sh\necho smi' >usr/local/bin/nvidia-smi; chmod 755 usr/local/bin/nvidia-smi`)
+	l.requireOutput(l.create(l.open(Config{})), "/usr/bin/nvidia-smi", "smi")
 }
 
 // A container gets the driver that the host's programs would load at its creation, and no file of another version.

@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strings"
 
-	securejoin "github.com/cyphar/filepath-securejoin"
 	"golang.org/x/sys/unix"
 
 	"github.com/gangd/gangd/plugins/driver/process"
@@ -218,7 +217,7 @@ func (request setupRequest) writeFiles(files map[string][]byte) error {
 // appendLines appends lines to a file of the image by replacing it with a copy. The file may be missing, or a symbolic link.
 func appendLines(path, lines string) error {
 	content := strings.TrimLeft(strings.TrimRight(readInRoot("/", path), "\n")+"\n"+lines+"\n", "\n")
-	return cmp.Or(os.RemoveAll(path), os.WriteFile(path, []byte(content), 0o644))
+	return replaceFile(path, content)
 }
 
 func attachAll(mounts []mount) error {
@@ -231,7 +230,7 @@ func attachAll(mounts []mount) error {
 }
 
 func (m mount) attach() error {
-	target, err := securejoin.SecureJoin("/", m.Target) // also follows a link to a missing file
+	target, err := resolve(m.Target)
 	if err != nil {
 		return err
 	}
