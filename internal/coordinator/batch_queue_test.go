@@ -35,6 +35,7 @@ func (w *world) wantNamesQueue(g *gangs.Gang) {
 func TestBatchQueue_AGangKeepsItsPlace(t *testing.T) {
 	w := readyWorld(t, 1, 2, 2)
 	g := w.queueLane(8, true)
+	w.send(msg.LanesQueued{Pool: "other"})
 	w.wait(3 * w.core.cfg.ReadyTimeout)
 	w.wantNamesQueue(g)
 

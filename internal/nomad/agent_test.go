@@ -141,7 +141,8 @@ consul {
 
 const clientConfig = `
 client {
-  enabled = true
+  enabled           = true
+  network_interface = "lo"
   meta {
     leaf = "leaf-7"
   }

@@ -1,17 +1,17 @@
 package nomad
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"math"
+	"net/http"
+	"slices"
 	"strings"
-	"time"
+	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/nomad/api"
-
-	"github.com/gangd/gangd/internal/gang"
-	"github.com/gangd/gangd/internal/retry"
 )
 
 // Since Nomad 2.1, a node pool can have a batch queue. It releases one job at a time, and waits until that job is
@@ -19,19 +19,17 @@ import (
 // a node whose resources gangd has already set aside, so they bypass the queue through the pool "all", which has none.
 // Nomad Enterprise can deny that pool to a namespace. The jobs then wait in the queue, and Watch reports them.
 
-// batchQueueInterval is the time between two reads of the batch queue of gangd's node pool.
-const batchQueueInterval = 3 * time.Second
-
-// LanesQueued is an event that replaces the list of lanes that wait in the batch queue of gangd's node pool.
-type LanesQueued struct {
-	Pool  string
-	Lanes []gang.LaneID
-	// BypassDenied is true if Nomad refuses jobs in the pool "all". Otherwise, a lane that is opened again does not
-	// wait in the queue.
-	BypassDenied bool
+// batchQueues is what a Client has learned about batch queues.
+type batchQueues struct {
+	// exists maps the name of a node pool to whether it had a queue at the last successful read.
+	exists sync.Map
+	// deniedJob is the last job that Nomad denied in the pool "all" but accepted in its own. It is nil if a later job
+	// has bypassed a queue.
+	deniedJob atomic.Pointer[api.Job]
 }
 
-func (LanesQueued) event() {}
+// passthroughQueue is the queue type that Nomad 2.1 reports for a node pool without a queue.
+const passthroughQueue = "passthrough"
 
 // batchQueueWire is the response of /v1/queue/jobs. Unlike the node pool itself, it can be read with the list-jobs
 // capability.
@@ -40,7 +38,7 @@ type batchQueueWire struct {
 	Workloads []struct{ Namespace, JobID string }
 }
 
-func (q batchQueueWire) exists() bool { return q.Type != "" && q.Type != "passthrough" }
+func (q batchQueueWire) exists() bool { return q.Type != "" && q.Type != passthroughQueue }
 
 // mayHaveQueue reports whether Nomad lets an operator configure a node pool. It does not for the built-in pools.
 func mayHaveQueue(pool string) bool {
@@ -49,9 +47,6 @@ func mayHaveQueue(pool string) bool {
 
 // readBatchQueue reads a node pool's batch queue, with up to limit waiting jobs. A limit of 0 reads all of them.
 func (c *Client) readBatchQueue(ctx context.Context, pool string, limit int32) (queue batchQueueWire, err error) {
-	if !mayHaveQueue(pool) {
-		return queue, nil
-	}
 	opts, cancel := queryOptions(ctx, requestTimeout)
 	defer cancel()
 	opts.Params = map[string]string{"node_pool": pool}
@@ -63,98 +58,136 @@ func (c *Client) readBatchQueue(ctx context.Context, pool string, limit int32) (
 	return queue, nil
 }
 
+// knownPools returns gangd's node pool, and the pools of the templates that it has used.
+func (c *Client) knownPools() []string {
+	pools := []string{c.pool}
+	for pool := range c.queues.exists.Range {
+		pools = append(pools, pool.(string))
+	}
+	slices.Sort(pools)
+	return slices.DeleteFunc(slices.Compact(pools), func(pool string) bool { return !mayHaveQueue(pool) })
+}
+
+// hasBatchQueue reports whether a node pool had a batch queue when it was last read. Only the first use of a pool costs
+// a request, because Watch polls it from then on.
+func (c *Client) hasBatchQueue(ctx context.Context, pool string) (bool, error) {
+	if !mayHaveQueue(pool) {
+		return false, nil
+	}
+	if exists, known := c.queues.exists.Load(pool); known {
+		return exists.(bool), nil
+	}
+	queue, err := c.readBatchQueue(ctx, pool, 1)
+	if mayBeDenial(err) {
+		return false, nil // servers that are being upgraded to 2.1 may not know the request, which must not stop lanes
+	}
+	if err != nil {
+		return false, err
+	}
+	c.queues.exists.Store(pool, queue.exists())
+	return queue.exists(), nil
+}
+
 // registerPinned calls register to register a job that is pinned to a node. If the job's node pool has a batch queue,
-// it moves the job to the pool "all", unless Nomad refuses that. Other jobs stay in their pool, whose scheduler
+// it moves the job to the pool "all", unless Nomad denies that. Other jobs stay in their pool, whose scheduler
 // settings then apply.
 func (c *Client) registerPinned(ctx context.Context, job *api.Job, register func() error) error {
 	pool := value(job.NodePool)
-	// An unreadable queue must not keep the job from running. If a lane does end up in a queue, Watch reports it.
-	if queue, _ := c.readBatchQueue(ctx, pool, 1); !queue.exists() {
+	queued, err := c.hasBatchQueue(ctx, pool)
+	if err != nil {
+		return err
+	}
+	if !queued {
 		return register()
 	}
 	job.NodePool = new(api.NodePoolAll)
-	if err := register(); !isRefusal(err) {
+	err = register()
+	if mayBeDenial(err) {
+		// Unlike an outage, a denial repeats after Nomad's leader has answered another request.
+		if _, err := c.readBatchQueue(ctx, pool, 1); err != nil {
+			return err
+		}
+		err = register()
+	}
+	if err == nil {
+		c.queues.deniedJob.Store(nil)
+	}
+	if !mayBeDenial(err) {
 		return err
 	}
 	job.NodePool = &pool
-	return register()
+	if err := register(); err != nil {
+		return err
+	}
+	c.queues.deniedJob.Store(job)
+	return nil
 }
 
-// isRefusal reports whether Nomad responded with an error. A denied node pool has no status code of its own.
-func isRefusal(err error) bool { return errors.As(err, new(api.UnexpectedResponseError)) }
+// mayBeDenial reports whether err is a response of Nomad other than a rate limit or a proxy's failure. A denied node
+// pool has no status code of its own: like "No cluster leader", it is a 500.
+func mayBeDenial(err error) bool {
+	response, ok := errors.AsType[api.UnexpectedResponseError](err)
+	return ok && response.StatusCode() != http.StatusTooManyRequests && response.StatusCode() <= http.StatusInternalServerError
+}
 
-// bypassDenial returns Nomad's reason for refusing jobs in the pool "all", or "" if it accepts them. The request
-// stores nothing, because it requires a modify index that no job has. Nomad validates the job before that index.
-func (c *Client) bypassDenial(ctx context.Context) (string, error) {
+// planInPool returns Nomad's warnings about job in the given pool, or its reason for refusing it. A plan stores
+// nothing. Unlike a registration with a wrong modify index, it also runs Sentinel policies.
+func (c *Client) planInPool(ctx context.Context, job api.Job, pool string) (warnings string, err error) {
 	opts, cancel := writeOptions(ctx)
 	defer cancel()
-	_, _, err := c.api.Jobs().EnforceRegister(holdJob("probe", api.NodePoolAll), math.MaxInt64, opts)
-	switch {
-	case err == nil || strings.Contains(err.Error(), api.RegisterEnforceIndexErrPrefix):
-		return "", nil
-	case isRefusal(err):
-		return strings.Join(strings.Fields(err.Error()), " "), nil
-	}
-	return "", fmt.Errorf("check whether the node pool all is allowed: %w", err)
-}
-
-// CheckBatchQueue returns a warning, in the format of CheckScheduler, if lanes must wait in a batch queue.
-func (c *Client) CheckBatchQueue(ctx context.Context) (warnings []string, err error) {
-	queue, err := c.readBatchQueue(ctx, c.pool, 1)
-	if err != nil || !queue.exists() {
-		return nil, err
-	}
-	denial, err := c.bypassDenial(ctx)
-	if denial == "" {
-		return nil, err
-	}
-	return []string{fmt.Sprintf("new lanes wait behind other jobs in the batch queue of node pool %[1]s, because Nomad refuses them in the pool all (%[2]s): "+
-		"run `nomad namespace apply` to allow the pool all in namespace %[3]s, or `nomad node pool apply` to remove batch_queue from %[1]s",
-		c.pool, denial, c.namespace)}, nil
-}
-
-// watchBatchQueue lists the queued lanes periodically, until ctx ends. It sends the first list, each list that has
-// lanes, and the list after that.
-func (c *Client) watchBatchQueue(ctx context.Context) <-chan LanesQueued {
-	if !mayHaveQueue(c.pool) {
-		return nil
-	}
-	lists := make(chan LanesQueued)
-	go func() {
-		for reportedEmpty := false; retry.Sleep(ctx, batchQueueInterval) == nil; {
-			list, err := c.queuedLanes(ctx)
-			if err != nil {
-				c.log.Debug("failed to list queued lanes; will retry", "error", err) // Watch itself logs an outage
-				continue
-			}
-			if reportedEmpty && len(list.Lanes) == 0 {
-				continue
-			}
-			select {
-			case lists <- list:
-				reportedEmpty = len(list.Lanes) == 0
-			case <-ctx.Done():
-			}
-		}
-	}()
-	return lists
-}
-
-func (c *Client) queuedLanes(ctx context.Context) (LanesQueued, error) {
-	list := LanesQueued{Pool: c.pool}
-	queue, err := c.readBatchQueue(ctx, c.pool, 0)
+	job.NodePool = &pool
+	plan, _, err := c.api.Jobs().Plan(&job, false, opts)
 	if err != nil {
-		return list, err
+		return "", err
 	}
-	for _, job := range queue.Workloads {
-		if _, lane, ok := LaneOf(job.JobID); ok && job.Namespace == c.namespace {
-			list.Lanes = append(list.Lanes, lane)
+	return plan.Warnings, nil
+}
+
+// tryBypass returns nil if Nomad would accept gangd's jobs in the pool "all". A Sentinel policy may deny only some
+// jobs, so it tries the last one that was denied.
+func (c *Client) tryBypass(ctx context.Context) error {
+	job := cmp.Or(c.queues.deniedJob.Load(), holdJob("probe", api.NodePoolAll))
+	_, err := c.planInPool(ctx, *job, api.NodePoolAll)
+	return err
+}
+
+// bypassLosesMemoryMax reports whether Nomad honors memory_max in pool, but not in the pool "all". It compares the
+// warnings of two plans, because gangd's token may not read a node pool.
+func (c *Client) bypassLosesMemoryMax(ctx context.Context, pool string) bool {
+	const ignored = "Memory oversubscription is not enabled" // nomad/job_endpoint_hooks.go
+	job := holdJob("probe", pool)
+	resources := job.TaskGroups[0].Tasks[0].Resources
+	resources.MemoryMaxMB = new(*resources.MemoryMB + 1)
+	inAll, _ := c.planInPool(ctx, *job, api.NodePoolAll) // a failed plan has no warnings
+	inPool, err := c.planInPool(ctx, *job, pool)
+	return err == nil && strings.Contains(inAll, ignored) && !strings.Contains(inPool, ignored)
+}
+
+// CheckBatchQueue returns a warning, in the format of CheckScheduler, for each batch queue that lanes must wait in, or
+// whose bypass changes their memory limit.
+func (c *Client) CheckBatchQueue(ctx context.Context) (warnings []string, err error) {
+	for _, pool := range c.knownPools() {
+		queue, err := c.readBatchQueue(ctx, pool, 1)
+		if err != nil {
+			return warnings, err
+		}
+		if !queue.exists() {
+			continue
+		}
+		switch err := c.tryBypass(ctx); {
+		case mayBeDenial(err):
+			warnings = append(warnings, fmt.Sprintf(
+				"new lanes wait behind other jobs in the batch queue of node pool %[1]s, because Nomad refuses them in the pool all (%[2]s): "+
+					"run `nomad namespace apply` or `nomad sentinel apply` to allow the pool all in namespace %[3]s; "+
+					"or remove batch_queue from %[1]s with `nomad node pool apply`, and then run `nomad job eval` for each waiting job that is not gangd's",
+				pool, strings.Join(strings.Fields(err.Error()), " "), c.namespace))
+		case err != nil:
+			return warnings, fmt.Errorf("check whether the node pool all is allowed: %w", err)
+		case c.bypassLosesMemoryMax(ctx, pool):
+			warnings = append(warnings, fmt.Sprintf(
+				"Nomad ignores the memory_max of lanes, because they bypass the batch queue of node pool %s, and only that pool enables memory oversubscription: "+
+					"run `nomad operator scheduler set-config -memory-oversubscription=true`", pool))
 		}
 	}
-	if len(list.Lanes) == 0 {
-		return list, nil
-	}
-	denial, err := c.bypassDenial(ctx)
-	list.BypassDenied = denial != ""
-	return list, err
+	return warnings, nil
 }

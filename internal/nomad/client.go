@@ -55,6 +55,7 @@ type Client struct {
 	sharedNodes   sync.Map
 	knownNodes    nodeCache
 	templateCache templateCache
+	queues        *batchQueues
 	// reconcileEvery is reconcileInterval, except in tests.
 	reconcileEvery time.Duration
 }
@@ -80,6 +81,7 @@ func Open(cfg Config) (*Client, error) {
 		return nil, fmt.Errorf("open Nomad at %s: %w", conf.Address, err)
 	}
 	c.pool = cfg.NodePool
+	c.queues = new(batchQueues)
 	c.agentURL = cfg.AgentURL
 	c.reconcileEvery = reconcileInterval
 	if c.log == nil {
@@ -88,11 +90,11 @@ func Open(cfg Config) (*Client, error) {
 	return c, nil
 }
 
-// Uncached returns a client that shares c's connections, but not its caches or its log.
+// Uncached returns a client that shares c's connections and batch queues, but not its node and template caches or its log.
 func (c *Client) Uncached() *Client {
 	return &Client{
 		api: c.api, anonymous: c.anonymous, log: hclog.NewNullLogger(), driver: c.driver, namespace: c.namespace,
-		pool: c.pool, agentURL: c.agentURL, reconcileEvery: c.reconcileEvery,
+		pool: c.pool, queues: c.queues, agentURL: c.agentURL, reconcileEvery: c.reconcileEvery,
 	}
 }
 

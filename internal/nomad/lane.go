@@ -123,12 +123,16 @@ func (c *Client) adoptChild(ctx context.Context, parentID string) (string, error
 		return child, nil
 	}
 	c.log.Warn("requested a missing evaluation for a dispatched lane", "job", child)
-	wopts, cancel := writeOptions(ctx)
+	return child, c.evaluate(ctx, child)
+}
+
+func (c *Client) evaluate(ctx context.Context, jobID string) error {
+	opts, cancel := writeOptions(ctx)
 	defer cancel()
-	if _, _, err := c.api.Jobs().EvaluateWithOpts(child, api.EvalOptions{}, wopts); err != nil {
-		return "", fmt.Errorf("evaluate job %s: %w", child, err)
+	if _, _, err := c.api.Jobs().EvaluateWithOpts(jobID, api.EvalOptions{}, opts); err != nil {
+		return fmt.Errorf("evaluate job %s: %w", jobID, err)
 	}
-	return child, nil
+	return nil
 }
 
 // children returns the IDs of the jobs that were dispatched from a parent and are not stopped, oldest first. The

@@ -48,6 +48,9 @@ func TestACLPolicy_GrantsOnlyWhatGangdNeeds(t *testing.T) {
 	if _, err := c.CheckScheduler(t.Context()); err != nil {
 		t.Errorf("gangd's token cannot read the scheduler's configuration: %v", err)
 	}
+	if err := c.tryBypass(t.Context()); err != nil {
+		t.Errorf("gangd's token cannot plan a job in the pool all: %v", err)
+	}
 	opened := openLane(t, c, LaneRequest{Lane: "lane0policy", Template: "policy", Node: onlyNode(t, c).ID, UUIDs: gpus[:1]})
 	eventually(t, "the lane runs", func() bool {
 		l := findLane(t, c, opened.Job)

@@ -136,7 +136,7 @@ func (c *Client) watchOnce(ctx context.Context, emit func(Event)) error {
 	emit(snapshot)
 	reconciler := newReconciler(c)
 	blocked := c.watchBlocked(ctx)
-	queued := c.watchBatchQueue(ctx)
+	queued := c.watchBatchQueues(ctx)
 	nodeLists := c.pollNodes(ctx)
 	for {
 		var batch batch

@@ -11,10 +11,12 @@ type batchQueue struct {
 	bypassDenied bool
 }
 
-// ObserveBatchQueue records which lanes wait in Nomad's batch queue.
+// ObserveBatchQueue records which lanes wait in the batch queue of one node pool.
 func (p *Pool) ObserveBatchQueue(in msg.LanesQueued) {
 	for _, l := range p.All() {
-		l.batchQueue = batchQueue{}
+		if l.batchQueue.pool == in.Pool {
+			l.batchQueue = batchQueue{}
+		}
 	}
 	for _, id := range in.Lanes {
 		if l := p.Get(id); l != nil {
