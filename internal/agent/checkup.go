@@ -227,6 +227,7 @@ func (c *checkup) checkConsul(ctx context.Context) {
 	}
 	facts.Leader = leader.Name
 	facts.ElectionErr = c.consul.TryLeading(ctx)
+	facts.StaleNodes, _ = c.consul.StaleNodes(ctx) // errors are ignored, because Consul has just responded
 	c.checkAgents(ctx)
 	first, err := c.corruptRecords(ctx)
 	if err != nil {

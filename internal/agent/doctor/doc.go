@@ -52,6 +52,8 @@ type Consul struct {
 	Agents     []Agent
 	// Configs holds the configuration status of each live agent, keyed by the agent's name.
 	Configs map[string]ConfigStatus
+	// StaleNodes lists the agents' hosts whose name Consul's catalog reserves for an older node.
+	StaleNodes []string
 	// Damaged lists the corrupt records that the next leader will set aside.
 	Damaged []Damage
 	// Gangs is the set of gangs that have a record, even a corrupt one.

@@ -13,6 +13,9 @@ import (
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
+// consulDeregisterCommand is the format of the command that removes a node from Consul's catalog.
+const consulDeregisterCommand = `curl -X PUT -H "X-Consul-Token: $CONSUL_HTTP_TOKEN" -d '{"Node": %q}' http://127.0.0.1:8500/v1/catalog/deregister`
+
 // maxClockAhead is the largest tolerated clock offset. Object stores reject requests whose time is 15 minutes off,
 // and logs and gang timestamps become misleading well before that.
 const maxClockAhead = 5 * time.Second
@@ -61,6 +64,10 @@ func (f Facts) consulFindings() (out []client.Finding) {
 	if f.Consul.LeaderIdle {
 		add(fmt.Sprintf("%s holds the leader lock but is not serving as leader", f.Consul.Leader), "wait a few seconds in case a failover is in progress; "+
 			"otherwise a previous agent process still holds the lock: the agent's log names the Consul session to destroy")
+	}
+	for _, node := range f.Consul.StaleNodes {
+		add(fmt.Sprintf("the catalog reserves the node name %s for an older host, as after a restore, so Consul cannot update that node's services and checks", node),
+			fmt.Sprintf("with a token that may write the node, run `"+consulDeregisterCommand+"`; if the leader runs there, this causes a failover", node))
 	}
 	out = append(out, f.agentFindings()...)
 	for _, d := range f.Consul.Damaged {

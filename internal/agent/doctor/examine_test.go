@@ -32,6 +32,7 @@ func TestExamine_ReportsEachProblem(t *testing.T) {
 		"": func(*Facts) {},
 		"consul: gangd-0 cannot use Consul: connection refused": func(f *Facts) { f.Consul.Err = broken },
 		"consul: leader election is unavailable: 403":           func(f *Facts) { f.Consul.ElectionErr = errors.New("403") },
+		"consul: the catalog reserves the node name host-1":     func(f *Facts) { f.Consul.StaleNodes = []string{"host-1"} },
 		"consul: no leader":                              func(f *Facts) { f.Consul.Leader = "" },
 		"consul: gangd-0 holds the leader lock":          func(f *Facts) { f.Consul.LeaderIdle = true },
 		"gangd-2: the agent's Consul health check":       func(f *Facts) { f.Consul.Agents = []Agent{{Name: "gangd-2", CheckFailing: true}} },

@@ -48,24 +48,52 @@ func (s *Store) findStaleNode(ctx context.Context) (*api.AgentMember, error) {
 	if err != nil {
 		return nil, err
 	}
-	opts := new(api.QueryOptions).WithContext(ctx)
-	entry, _, err := s.client.Catalog().Node(name, opts)
+	entry, _, err := s.client.Catalog().Node(name, new(api.QueryOptions).WithContext(ctx))
 	if err != nil {
 		return nil, fmt.Errorf("look up node %s in Consul: %w", name, err)
 	}
-	if entry == nil || entry.Node == nil || entry.Node.ID == "" {
+	if entry == nil || entry.Node == nil {
 		return nil, nil
 	}
+	stale, err := s.staleMembers(ctx, map[string]string{name: entry.Node.ID})
+	if len(stale) == 0 {
+		return nil, err
+	}
+	return stale[0], nil
+}
+
+// StaleNodes returns the sorted names of the stale Consul nodes on which gangd's agents are registered.
+func (s *Store) StaleNodes(ctx context.Context) ([]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	services, _, err := s.client.Catalog().Service(HTTPService, "", new(api.QueryOptions).WithContext(ctx))
+	if err != nil {
+		return nil, fmt.Errorf("list gangd's agents in Consul: %w", err)
+	}
+	catalogIDs := make(map[string]string)
+	for _, service := range services {
+		catalogIDs[service.Node] = service.ID // the ID of the node
+	}
+	stale, err := s.staleMembers(ctx, catalogIDs)
+	var names []string
+	for _, member := range stale {
+		names = append(names, member.Name)
+	}
+	slices.Sort(names)
+	return names, err
+}
+
+// staleMembers returns the gossip members for whose name catalogIDs has another node ID.
+func (s *Store) staleMembers(ctx context.Context, catalogIDs map[string]string) ([]*api.AgentMember, error) {
 	var members []*api.AgentMember
+	opts := new(api.QueryOptions).WithContext(ctx)
 	if _, err := s.client.Raw().Query("/v1/agent/members", &members, opts); err != nil { // Agent().Members takes no context
 		return nil, fmt.Errorf("list Consul's members: %w", err)
 	}
-	for _, member := range members {
-		if member.Name == name && member.Tags["id"] != entry.Node.ID {
-			return member, nil
-		}
-	}
-	return nil, nil
+	return slices.DeleteFunc(members, func(member *api.AgentMember) bool {
+		id := catalogIDs[member.Name]
+		return id == "" || id == member.Tags["id"]
+	}), nil
 }
 
 // localNodeName returns the node name of the local Consul agent. gangd's token may not read the agent's

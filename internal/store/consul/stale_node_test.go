@@ -55,8 +55,15 @@ func TestCampaign_AfterARestoreOntoANewServer(t *testing.T) {
 			t.Errorf("nodes find the agents at %v (error: %v), want %v", got, err, want)
 		}
 	}
+	wantStaleNodes := func(s *Store, want ...string) {
+		t.Helper()
+		if got, err := s.StaleNodes(t.Context()); !slices.Equal(got, want) || err != nil {
+			t.Errorf("the stale nodes are %v (error: %v), want %v", got, err, want)
+		}
+	}
 
 	old := campaign(t, startAgent("a", "127.0.0.1:1001"))
+	wantStaleNodes(old.store)
 	if _, err := old.Commit(t.Context(), []gang.Batch{{{Key: "gangs/before", Value: []byte("x")}}}); err != nil {
 		t.Fatal(err)
 	}
@@ -89,6 +96,7 @@ func TestCampaign_AfterARestoreOntoANewServer(t *testing.T) {
 		t.Errorf("the leader finds %v (error: %v), want the restored record", found, err)
 	}
 	wantLinks(a, "127.0.0.1:1002")
+	wantStaleNodes(a, "test")
 
 	term.finish() // the process dies, and starts again
 	previous := term.session
@@ -116,6 +124,7 @@ func TestCampaign_AfterARestoreOntoANewServer(t *testing.T) {
 	if stale, err := b.findStaleNode(t.Context()); stale != nil || err != nil {
 		t.Errorf("after the repair, the stale node is %+v (error: %v), want none", stale, err)
 	}
+	wantStaleNodes(b)
 }
 
 func saveSnapshot(t *testing.T, root *api.Client) []byte {
