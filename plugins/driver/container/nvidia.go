@@ -108,9 +108,11 @@ func (d driver) install() error {
 		return err
 	}
 	compatLibraries := preferredCompatLibraries(d.version)
+	var replaced []string // paths that would win over a compatibility library if LD_LIBRARY_PATH had their directory
 	for _, link := range d.links {
 		if filepath.Dir(link.path) != DriverDir && compatLibraries[libraryName(link.path)] {
-			continue // the link would win over the compatibility library if LD_LIBRARY_PATH has its directory
+			replaced = append(replaced, link.path)
+			continue
 		}
 		if err := link.create(); err != nil {
 			return fmt.Errorf("link the NVIDIA driver's %s: %w", link.path, err)
@@ -122,6 +124,11 @@ func (d driver) install() error {
 	}
 	if err := updateLinkerCache(preferredDirs); err != nil {
 		return err
+	}
+	for _, path := range replaced { // the image may have a stale library there, for which ldconfig creates a link
+		if _, err := clearPath(path); err != nil {
+			return fmt.Errorf("remove the image's %s: %w", path, err)
+		}
 	}
 	if d.version != "" {
 		linkForCompilers(filepath.Join(preferredDirs[0], "libcuda.so.1"))

@@ -103,9 +103,10 @@ func TestDriver_CompatBeatsTheHostsDirectory(t *testing.T) {
 		for dir in cuda/usr/local/cuda/compat ngc/usr/local/cuda/compat/lib.real; do
 			library $dir/libcuda.so.580.65.06 libcuda.so.1 compat
 			library $dir/libnvidia-nvvm.so.580.65.06 libnvidia-nvvm.so.4 compat-nvvm
-		done`)
+		done
+		cp -a cuda stale; library stale/usr/lib64/libcuda.so.470.1 libcuda.so.1 stale`)
 	const searchPath = "LD_LIBRARY_PATH=/usr/lib64:/usr/local/cuda/compat/lib"
-	for _, layer := range []string{"cuda", "ngc"} {
+	for _, layer := range []string{"cuda", "ngc", "stale"} {
 		l.requireOutput(l.create(l.open(Config{}, layer)), "load libcuda.so.1 libnvidia-nvvm.so.4 /usr/lib64/libnvidia-ml.so.1 # "+layer,
 			"compat compat-nvvm host-nvml", searchPath)
 	}
