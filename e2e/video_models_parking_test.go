@@ -24,8 +24,9 @@ func (m modelServer) checkLaneSizes() {
 		memoryGiB, parkGiB int64
 	}{
 		{nil, 512, 456},
-		{[]string{"-var", "memory=262144", "-var", "park_memory=200GiB"}, 256, 200},
-		{[]string{"-var", "memory=32768"}, 32, 18},
+		{[]string{"-var", "memory=262144", "-var", "park_memory=200GiB"}, 512, 456},
+		{[]string{"-var", "memory=196608"}, 512, 392},
+		{[]string{"-var", "memory=32768", "-var", "node_memory_percent=0"}, 32, 18},
 	} {
 		name := fmt.Sprint("sized-", i)
 		file := m.dir + "/" + name + ".nomad.hcl"

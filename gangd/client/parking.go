@@ -23,7 +23,7 @@ type ParkedModel struct {
 type ParkingSummary struct {
 	Lanes       int            `json:"lanes" jsonschema:"Number of lanes that can switch models"`
 	UsedBytes   int64          `json:"used_bytes" jsonschema:"Host RAM of the active and the parked models"`
-	BudgetBytes int64          `json:"budget_bytes" jsonschema:"Sum of the lanes' park_memory"`
+	BudgetBytes int64          `json:"budget_bytes" jsonschema:"Sum of the lanes' RAM for models"`
 	Models      []ModelParking `json:"models,omitempty" jsonschema:"Sorted by name"`
 }
 

@@ -100,6 +100,8 @@ func (ln *launcher) handleNotPlaced(l *lanes.Lane) {
 		kind, why = ln.portFailure(g, l, port)
 	} else if g != nil && g.Spec().Overrides.ChangesAllocation() {
 		kind, why = overridesFailure(g, why)
+	} else if g != nil && blockedByGrowth(g, l) {
+		kind = failure.LaneTooLarge
 	} else if l.Mismatch() {
 		kind = failure.TemplateMismatch
 		ln.templates.RecordFault(l.Template(), why, "correct the template, or add a constraint that selects suitable nodes")
@@ -110,6 +112,13 @@ func (ln *launcher) handleNotPlaced(l *lanes.Lane) {
 		}
 	}
 	ln.stopper.failLane(l, kind, why)
+}
+
+// blockedByGrowth reports whether Nomad might place a lane that has only the memory that its gang needs. It is never
+// true twice in a row.
+func blockedByGrowth(g *gangs.Gang, l *lanes.Lane) bool {
+	grew := l.Record().ExtraMiB != 0 && l.Need().MemoryMiB > g.Spec().MemberNeed.MemoryMiB
+	return grew && strings.Contains(l.BlockedWhy(), "memory") && g.PreviousFailure() != failure.LaneTooLarge
 }
 
 // overridesFailure classifies an attempt that Nomad could not place with the gang's overrides.

@@ -1,84 +1,204 @@
 package coordinator
 
 import (
+	"errors"
 	"slices"
 	"testing"
+	"time"
 
+	"github.com/gangd/gangd/internal/coordinator/failure"
 	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/nomad/feasibility"
 	"github.com/gangd/gangd/internal/scheduler/cluster"
 )
 
-// newGrowingWorld returns a world with one node, whose template has 72 of 128 GiB for models, and grows to half of a node.
-func newGrowingWorld(t *testing.T, nodeGiB, foreignGiB int) parkWorld {
-	w := parkWorld{world: modelWorld(t, 1)}
+// newGrowingWorld returns a world whose template has 72 of 128 GiB for models, and grows to half of a node.
+func newGrowingWorld(t *testing.T, nodes, nodeGiB int) parkWorld {
+	w := parkWorld{world: modelWorld(t, nodes)}
+	w.templateNeed = gang.Need{MemoryMiB: 128 << 10}
 	w.parkBytes = 72 << 30
 	w.nodeMemoryPercent = 50
-	node := w.nodeView(0, 2)
-	node.Properties = &feasibility.Node{ID: node.ID}
-	node.Capacity = cluster.Resources{MemoryMiB: nodeGiB << 10}
-	node.Foreign = cluster.Resources{MemoryMiB: foreignGiB << 10}
-	w.send(msg.NodeChanged{Node: node})
+	w.setMemory(nodeGiB, 0)
 	return w
 }
 
-func (w parkWorld) submitWithMemory(spec gang.Spec) gang.ID {
-	template := msg.Template{Version: w.version, Need: gang.Need{MemoryMiB: 128 << 10}, ParkBytes: w.parkBytes, NodeMemoryPercent: w.nodeMemoryPercent}
+// setMemory reports the memory of each node, and the part of it that other Nomad jobs use.
+func (w parkWorld) setMemory(nodeGiB, foreignGiB int) {
+	for i := range w.nodes {
+		node := w.nodeView(i, 2)
+		node.Properties = &feasibility.Node{ID: node.ID}
+		node.Capacity = cluster.Resources{MemoryMiB: nodeGiB << 10}
+		node.Foreign = cluster.Resources{MemoryMiB: foreignGiB << 10}
+		w.send(msg.NodeChanged{Node: node})
+	}
+}
+
+func (w parkWorld) trySubmitWithMemory(spec gang.Spec) msg.Answer {
+	template := msg.Template{Version: w.version, Need: w.templateNeed, ParkBytes: w.parkBytes, NodeMemoryPercent: w.nodeMemoryPercent}
 	template.Fill(&spec)
 	reply := len(w.answers) + 1
 	w.send(msg.SubmitRequest{Specs: []gang.Spec{spec}, Templates: map[string]msg.Template{spec.Template: template}, Reply: reply})
-	w.must(w.answers[reply].Err)
-	return w.answers[reply].Statuses[0].ID
+	return w.answers[reply]
 }
 
-func TestParkBudget_GrowsWithTheNode(t *testing.T) {
+func (w parkWorld) submitWithMemory(spec gang.Spec) gang.ID {
+	w.t.Helper()
+	answer := w.trySubmitWithMemory(spec)
+	w.must(answer.Err)
+	return answer.Statuses[0].ID
+}
+
+// nextOpen waits until a lane is sent to Nomad.
+func (w parkWorld) nextOpen() msg.OpenLane {
+	w.t.Helper()
+	var opens []msg.OpenLane
+	w.until(2, "a lane is sent to Nomad", func() bool {
+		opens = takeActions[msg.OpenLane](w)
+		return len(opens) > 0
+	})
+	return opens[0]
+}
+
+func (w parkWorld) wantMemory(open msg.OpenLane, wantGiB int) {
+	w.t.Helper()
+	if got := w.templateNeed.MemoryMiB + open.ExtraMiB; got != wantGiB<<10 {
+		w.t.Errorf("Nomad reserves %d MiB, want %d GiB", got, wantGiB)
+	}
+}
+
+func TestParkBudget_FitsTheNode(t *testing.T) {
+	halfOfTheGPUs := func(_ parkWorld, s *gang.Spec) { s.GPUs, s.GPUsPerNode = 4, 4 }
 	for name, c := range map[string]struct {
-		nodeGiB, foreignGiB       int
-		change                    func(parkWorld, *gang.Spec)
-		failOver                  bool
-		wantExtraGiB, wantParkGiB int
+		nodeGiB, foreignGiB  int
+		change               func(parkWorld, *gang.Spec)
+		failOver             bool
+		wantGiB, wantParkGiB int
 	}{
-		"a whole node":          {nodeGiB: 1024, wantExtraGiB: 384, wantParkGiB: 456},
-		"a failover":            {nodeGiB: 1024, failOver: true, wantExtraGiB: 384, wantParkGiB: 456},
-		"other jobs":            {nodeGiB: 1024, foreignGiB: 512, wantExtraGiB: 128, wantParkGiB: 200},
-		"a small node":          {nodeGiB: 128, wantParkGiB: 72},
-		"a node of unknown RAM": {wantParkGiB: 72},
-		"a part of a node":      {nodeGiB: 1024, wantParkGiB: 72, change: func(_ parkWorld, s *gang.Spec) { s.GPUs, s.GPUsPerNode = 4, 4 }},
-		"a fixed size":          {nodeGiB: 1024, wantParkGiB: 72, change: func(w parkWorld, _ *gang.Spec) { w.nodeMemoryPercent = 0 }},
-		"no park_memory":        {nodeGiB: 1024, change: func(w parkWorld, _ *gang.Spec) { w.parkBytes = 0 }},
-		"a single use":          {nodeGiB: 1024, change: func(_ parkWorld, s *gang.Spec) { s.Reuse = gang.ReuseNever }},
+		"a whole node":           {nodeGiB: 1024, wantGiB: 512, wantParkGiB: 456},
+		"a failover":             {nodeGiB: 1024, failOver: true, wantGiB: 512, wantParkGiB: 456},
+		"other jobs":             {nodeGiB: 1024, foreignGiB: 512, wantGiB: 256, wantParkGiB: 200},
+		"the template's size":    {nodeGiB: 128, wantGiB: 128, wantParkGiB: 72},
+		"a small node":           {nodeGiB: 120, wantGiB: 108, wantParkGiB: 52},
+		"room for the ranks":     {nodeGiB: 60, wantGiB: 56},
+		"a part of a small node": {nodeGiB: 120, wantGiB: 56, change: halfOfTheGPUs},
+		"a node of unknown RAM":  {wantGiB: 128, wantParkGiB: 72},
+		"a part of a node":       {nodeGiB: 1024, wantGiB: 128, wantParkGiB: 72, change: halfOfTheGPUs},
+		"a fixed size":           {nodeGiB: 1024, wantGiB: 128, wantParkGiB: 72, change: func(w parkWorld, _ *gang.Spec) { w.nodeMemoryPercent = 0 }},
+		"no park_memory":         {nodeGiB: 1024, wantGiB: 128, change: func(w parkWorld, _ *gang.Spec) { w.parkBytes = 0 }},
+		"a single use":           {nodeGiB: 1024, wantGiB: 128, change: func(_ parkWorld, s *gang.Spec) { s.Reuse = gang.ReuseNever }},
 	} {
-		w := newGrowingWorld(t, c.nodeGiB, c.foreignGiB)
-		spec := modelSpec("a")
-		if c.change != nil {
-			c.change(w, &spec)
-		}
-		id := w.submitWithMemory(spec)
-		if c.failOver {
-			w.until(2, "the lane is sent to Nomad", func() bool {
-				return slices.ContainsFunc(w.actions, func(a msg.Action) bool {
-					_, opens := a.(msg.OpenLane)
-					return opens
-				})
-			})
-			w.failOver()
-		}
-		w.await(id, gang.Succeeded)
-		for _, open := range takeActions[msg.OpenLane](w) {
-			if open.ExtraMiB != c.wantExtraGiB<<10 {
-				t.Errorf("%s: Nomad reserves %d MiB more, want %d GiB", name, open.ExtraMiB, c.wantExtraGiB)
+		t.Run(name, func(t *testing.T) {
+			w := newGrowingWorld(t, 1, c.nodeGiB)
+			w.setMemory(c.nodeGiB, c.foreignGiB)
+			spec := modelSpec("a")
+			if c.change != nil {
+				c.change(w, &spec)
 			}
+			id := w.submitWithMemory(spec)
+			w.wantMemory(w.nextOpen(), c.wantGiB)
+			if c.failOver {
+				w.failOver()
+			}
+			w.await(id, gang.Succeeded)
+			for _, open := range takeActions[msg.OpenLane](w) {
+				w.wantMemory(open, c.wantGiB)
+			}
+			if got := takeActions[msg.AdmitLane](w)[0].OpenedFor.ParkBytes; got != int64(c.wantParkGiB)<<30 {
+				t.Errorf("the keeper's budget is %d MiB, want %d GiB", got>>20, c.wantParkGiB)
+			}
+		})
+	}
+}
+
+func TestParkBudget_RefusesNodesThatAreTooSmall(t *testing.T) {
+	for percent, nodeGiB := range map[int]int{50: 48, 0: 120} {
+		w := newGrowingWorld(t, 1, nodeGiB)
+		w.nodeMemoryPercent = percent
+		if w.trySubmitWithMemory(modelSpec("a")).Err == nil {
+			t.Errorf("gangd_node_memory_percent = %d: a gang was accepted for a node of %d GiB", percent, nodeGiB)
 		}
-		if got := takeActions[msg.AdmitLane](w)[0].OpenedFor.ParkBytes; got != int64(c.wantParkGiB)<<30 {
-			t.Errorf("%s: the keeper's budget is %d MiB, want %d GiB", name, got>>20, c.wantParkGiB)
+	}
+}
+
+func TestParkBudget_IsSetOnceThePreviousLaneHasLeft(t *testing.T) {
+	w := newGrowingWorld(t, 1, 1024)
+	first := modelSpec("a")
+	first.Template = "other"
+	w.await(w.submitWithMemory(first), gang.Succeeded)
+	takeActions[msg.OpenLane](w)
+	id := w.submitWithMemory(modelSpec("b"))
+	w.await(id, gang.Launching)
+	w.setMemory(1024, 600)
+	w.wantMemory(w.nextOpen(), 212)
+}
+
+func TestParkBudget_ABlockedLaneIsRetriedWithoutGrowing(t *testing.T) {
+	w := newGrowingWorld(t, 1, 1024)
+	id := w.submitWithMemory(modelSpec("a"))
+	block := func(open msg.OpenLane) {
+		w.send(msg.LaneBlocked{Lane: open.Lane, Reason: "1 node exhausted (memory)"})
+		w.tickFor(blockedLaneTimeout + time.Second)
+	}
+	block(w.nextOpen())
+	w.wantVerdict(id, failure.LaneTooLarge, gang.PartyService, 0)
+	blockedAt := w.now
+	second := w.nextOpen()
+	w.wantMemory(second, 128)
+	if waited := w.now.Sub(blockedAt); waited >= placementBackoff/2 {
+		t.Errorf("the retry took %s, so the node has backed off", waited)
+	}
+	block(second)
+	if got := w.core.gangs.Get(id).Attempts()[1].Failure; got != string(failure.NodeFull) {
+		t.Errorf("a lane of the template's size failed with %s, want %s", got, failure.NodeFull)
+	}
+}
+
+// launchBeforeProbe starts a gang after its template has changed, and before the new version has been read.
+func (w parkWorld) launchBeforeProbe() {
+	w.setMemory(1024, 1000)
+	id := w.submitWithMemory(modelSpec("a"))
+	w.version++
+	w.send(msg.TemplateSeen{Name: "ddim", Version: w.version})
+	w.setMemory(1024, 0)
+	if w.state(id) != gang.Launching {
+		w.t.Fatalf("the gang is %s, want launching", w.state(id))
+	}
+}
+
+func TestParkBudget_WaitsForTheProbe(t *testing.T) {
+	w := newGrowingWorld(t, 1, 1024)
+	w.launchBeforeProbe()
+	w.wantMemory(w.nextOpen(), 512)
+}
+
+func TestParkBudget_DoesNotWaitForeverForTheProbe(t *testing.T) {
+	w := newGrowingWorld(t, 1, 1024)
+	w.templateErr = errors.New("timeout")
+	w.launchBeforeProbe()
+	w.wantMemory(w.nextOpen(), 128)
+}
+
+func TestParkBudget_ABusyLaneLeavesNoRoomForANomadJob(t *testing.T) {
+	w := newGrowingWorld(t, 2, 1024)
+	spec := modelSpec("a")
+	spec.GPUs = 16
+	w.await(w.submitWithMemory(spec), gang.Succeeded)
+	all := slices.Clone(w.core.lanes.All())
+	w.until(2, "the lanes are idle", func() bool { return all[0].Gang() == "" && all[1].Gang() == "" })
+	w.await(w.submitWithMemory(modelSpec("a")), gang.Running)
+	w.send(msg.JobsBlocked{Groups: []msg.BlockedGroup{{Count: 1, Need: gang.Need{MemoryMiB: 600 << 10}}}})
+	w.tickFor(time.Second)
+	for _, l := range all {
+		if l.Gang() == "" && l.State() == gang.LaneIdle {
+			t.Errorf("the idle lane on %s stays open, although no node has 600 GiB free", l.Node())
 		}
 	}
 }
 
 func TestParkBudget_AnIdleLaneYieldsItsExtraMemory(t *testing.T) {
 	for jobGiB, wantOpen := range map[int]bool{500: true, 600: false} {
-		w := newGrowingWorld(t, 1024, 0)
+		w := newGrowingWorld(t, 1, 1024)
 		w.await(w.submitWithMemory(modelSpec("a")), gang.Succeeded)
 		lane := w.core.lanes.All()[0]
 		w.until(2, "the lane is idle", func() bool { return lane.State() == gang.LaneIdle && lane.Gang() == "" })

@@ -128,9 +128,20 @@ func (ad *admitter) checkGang(g *gangs.Gang, spec gang.Spec, in msg.SubmitReques
 	return gang.NameRefused(spec.Name, ad.checkResources(g.Spec()))
 }
 
-// checkFit refuses a gang that the idle cluster could not run, and otherwise returns the GPUs per member. It scales
-// each member's CPU and memory to that number.
+// checkFit refuses a gang that the idle cluster could not run, and otherwise returns the GPUs per member. With
+// gangd_node_memory_percent, a gang that does not fit otherwise goes without park_memory.
 func (ad *admitter) checkFit(spec *gang.Spec, t msg.Template) (perNode int, err error) {
+	perNode, err = ad.checkScaledFit(spec, t)
+	if err == nil || t.NodeMemoryPercent == 0 || spec.Overrides != nil {
+		return perNode, err
+	}
+	t.Need.MemoryMiB -= int(t.ParkBytes >> 20)
+	spec.MemberNeed = t.MemberNeed(spec)
+	return ad.checkScaledFit(spec, t)
+}
+
+// checkScaledFit is one try of checkFit. It scales each member's CPU and memory to its GPUs.
+func (ad *admitter) checkScaledFit(spec *gang.Spec, t msg.Template) (perNode int, err error) {
 	perNode, err = ad.pools.Check(*spec)
 	if err != nil || t.NeedPerGPU == (gang.Need{}) {
 		return perNode, err

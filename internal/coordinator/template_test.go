@@ -46,6 +46,8 @@ func TestTemplateVersion_IsTheSameForAllLanesOfAnAttempt(t *testing.T) {
 	w.changeTemplate(1)
 	w.until(2, "the template event", func() bool { return w.core.templates.Version("ddim") == 8 })
 	w.restart(2)
+	w.send(msg.Tick{}) // starts the probe, for which the lanes wait
+	w.send(msg.TemplateProbed{Name: "ddim", Version: w.version})
 	if ordered, _ := w.laneTemplateVersions(id); !slices.Equal(ordered, want) {
 		t.Errorf("after a failover the lanes are opened from template versions %d, want 7", ordered)
 	}

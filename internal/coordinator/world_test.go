@@ -110,6 +110,8 @@ type world struct {
 	parkBytes int64
 	// nodeMemoryPercent is the template's gangd_node_memory_percent.
 	nodeMemoryPercent int
+	// templateNeed is the template's resources, as a probe reports them.
+	templateNeed gang.Need
 	// actions and events hold the core's latest actions and the engine's latest events.
 	actions []msg.Action
 	events  []scheduler.Event
@@ -388,7 +390,9 @@ func (w *world) perform(a msg.Action) {
 	case msg.HoldNode:
 		w.counts["hold "+a.Node]++
 	case msg.ProbeTemplate:
-		w.post("probe", msg.TemplateProbed{Name: a.Name, Version: w.version, ParkBytes: w.parkBytes, NodeMemoryPercent: w.nodeMemoryPercent, Err: w.templateErr})
+		w.post("probe", msg.TemplateProbed{
+			Name: a.Name, Version: w.version, Need: w.templateNeed, ParkBytes: w.parkBytes, NodeMemoryPercent: w.nodeMemoryPercent, Err: w.templateErr,
+		})
 	case msg.Answer:
 		w.answers[a.Reply] = a
 	case msg.Fault:

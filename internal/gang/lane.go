@@ -61,7 +61,7 @@ type Lane struct {
 	Together LoadedTogether `json:"together,omitzero"`
 	// ParkBytes is the amount of host RAM in which the lane may park models.
 	ParkBytes int64 `json:"park_bytes,omitempty"`
-	// ExtraMiB is the memory that the lane has beyond its template's, for parked models. Need and ParkBytes include it.
+	// ExtraMiB is the lane's memory less its template's, so it is negative on a small node. Need and ParkBytes include it.
 	ExtraMiB int `json:"extra_mib,omitempty"`
 	// Switched is true once the lane has been ordered to switch models. From then on, Model and Pins describe the
 	// model of the latest such order. Only the keeper knows whether the switch has happened.

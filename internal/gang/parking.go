@@ -7,7 +7,7 @@ const MaxParkedModels = 16
 
 // Parking describes the host RAM of a lane whose runner can switch models.
 type Parking struct {
-	// BudgetBytes is the template's park_memory.
+	// BudgetBytes is the lane's RAM for models.
 	BudgetBytes int64
 	// ActiveBytes is the size of the active model's copy in host RAM. It counts toward the budget.
 	ActiveBytes int64

@@ -68,7 +68,7 @@ func scaleResources(r *api.Resources, perGPU gang.Need, req LaneRequest) {
 	}
 }
 
-// addMemory raises the reservation, and also the limit if the template sets one.
+// addMemory changes the reservation, and also the limit if the template sets one.
 func addMemory(r *api.Resources, mib int) {
 	if mib == 0 {
 		return

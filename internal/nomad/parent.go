@@ -42,7 +42,7 @@ type LaneRequest struct {
 	UUIDs []string
 	// Overrides holds the overrides of the gang for which the lane is opened, or is nil.
 	Overrides *gang.Overrides
-	// ExtraMiB is added to the template's memory.
+	// ExtraMiB is added to the template's memory. It is negative on a small node.
 	ExtraMiB int
 }
 

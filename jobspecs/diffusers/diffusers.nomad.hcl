@@ -10,7 +10,7 @@
 # holds one A14B. A lane with all GPUs of a larger node takes half of the node's memory, and the increase is for models. On a
 # node with 1 TiB, it holds six A14B.
 #
-# If you set memory or park_memory, all lanes have a fixed size. On a workstation, use for example -var memory=32768.
+# If the nodes have less than 128 GiB, lanes have less memory for models. With less than 56 GiB, use for example -var memory=32768.
 
 variable "command" {
   type        = string
@@ -44,14 +44,20 @@ variable "env" {
 
 variable "memory" {
   type        = number
-  default     = 0
-  description = "MiB of host RAM for all ranks of a lane together, park_memory included. 0 selects the default."
+  default     = 131072
+  description = "MiB of host RAM for all ranks of a lane together, park_memory included."
 }
 
 variable "park_memory" {
   type        = string
   default     = "auto"
   description = "The part of memory that holds models, the active one included, such as 200GiB. A14B needs 65 GiB. Empty disables parking."
+}
+
+variable "node_memory_percent" {
+  type        = number
+  default     = 50
+  description = "The part of a node's free memory to which a lane with all of its GPUs grows. 0 gives all lanes a fixed size."
 }
 
 variable "stop_timeout" {
@@ -72,10 +78,8 @@ variable "user" {
 }
 
 locals {
-  memory = var.memory == 0 ? 131072 : var.memory
-
   # 72 GiB, or the same fraction of a smaller lane.
-  default_park_memory = format("%dMiB", floor(min(local.memory, 131072) * 72 / 128))
+  default_park_memory = format("%dMiB", floor(min(var.memory, 131072) * 72 / 128))
   park_memory         = var.park_memory == "auto" ? local.default_park_memory : var.park_memory
 }
 
@@ -92,7 +96,7 @@ job "diffusers" {
     # Wan 2.2 at 720p, with 81 frames and 40 steps, on eight H100.
     gangd_estimate = "160s"
 
-    gangd_node_memory_percent = var.memory == 0 && var.park_memory == "auto" ? 50 : 0
+    gangd_node_memory_percent = var.node_memory_percent
   }
 
   group "member" {
@@ -124,7 +128,7 @@ job "diffusers" {
       # For all ranks of a member together.
       resources {
         cpu    = 8000
-        memory = local.memory
+        memory = var.memory
       }
     }
   }

@@ -85,8 +85,12 @@ func (t *Tracker) YieldIdleLanes(closeIdle func(l *lanes.Lane, why string)) {
 // is blocked for another reason from emptying one node after another.
 func (t *Tracker) victims(group *msg.BlockedGroup) []*lanes.Lane {
 	idle := make(map[string][]*lanes.Lane)
+	busyMiB := make(map[string]int)
 	for _, l := range t.lanes.All() {
-		if l.State() == gang.LaneIdle && l.Gang() == "" {
+		switch {
+		case l.Gang() != "" && !l.Freed():
+			busyMiB[l.Node()] += l.Need().MemoryMiB
+		case l.Gang() == "" && l.State() == gang.LaneIdle:
 			idle[l.Node()] = append(idle[l.Node()], l)
 		}
 	}
@@ -100,7 +104,7 @@ func (t *Tracker) victims(group *msg.BlockedGroup) []*lanes.Lane {
 		if properties == nil || !n.Schedulable || checker.Unmet(properties) != "" || group.MissingDevice(properties) != nil {
 			continue
 		}
-		if lanes, fits := t.victimsOn(n, group, idle[n.ID]); fits {
+		if lanes, fits := t.victimsOn(n, group, idle[n.ID], busyMiB[n.ID]); fits {
 			options = append(options, lanes)
 		}
 	}
@@ -109,9 +113,11 @@ func (t *Tracker) victims(group *msg.BlockedGroup) []*lanes.Lane {
 }
 
 // victimsOn returns the idle lanes that must close for one allocation to fit on a node. It keeps the most recently used lanes.
-func (t *Tracker) victimsOn(n *cluster.Node, group *msg.BlockedGroup, idle []*lanes.Lane) (victims []*lanes.Lane, fits bool) {
-	// The engine counts the resources of idle lanes as free.
+// busyMiB is the memory of the node's lanes that have a gang.
+func (t *Tracker) victimsOn(n *cluster.Node, group *msg.BlockedGroup, idle []*lanes.Lane, busyMiB int) (victims []*lanes.Lane, fits bool) {
+	// The engine counts the resources of idle lanes as free, and also the memory by which a busy lane has grown.
 	left := n.Remaining(cluster.Free)
+	left.MemoryMiB = min(left.MemoryMiB, n.Remaining(cluster.Usable).MemoryMiB-busyMiB)
 	gpus := n.Free().Count() - group.GPUs()
 	if gpus < 0 || !n.Accommodates(left, group.Need) {
 		return nil, false

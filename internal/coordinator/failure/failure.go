@@ -64,8 +64,9 @@ const (
 
 // Failures of a lane that parks models. The coordinator keeps the next attempt from repeating them.
 const (
-	SwitchFailed Kind = "switch_failed" // the lane failed, crashed or timed out while switching models
-	ParkingOOM   Kind = "parking_oom"   // a rank was OOM-killed while the lane held other models
+	SwitchFailed Kind = "switch_failed"  // the lane failed, crashed or timed out while switching models
+	ParkingOOM   Kind = "parking_oom"    // a rank was OOM-killed while the lane held other models
+	LaneTooLarge Kind = "lane_too_large" // Nomad could not place a lane that had grown to park more models
 )
 
 // AfterRefusal is a failure of a lane between its runner's refusal of one run and the first step of its next run. The
@@ -150,6 +151,7 @@ var verdicts = map[Kind]Verdict{
 
 	SwitchFailed: {Party: gang.PartyService, Response: Requeue},
 	ParkingOOM:   {Party: gang.PartyService, Response: Requeue},
+	LaneTooLarge: {Party: gang.PartyService, Response: Requeue},
 	LaneEnded:    {Party: gang.PartyService, Response: Requeue},
 	AfterRefusal: {Party: gang.PartyService, Response: Requeue},
 }

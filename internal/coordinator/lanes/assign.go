@@ -90,8 +90,6 @@ func (p *Pool) Create(g Gang, member int, m gang.Member, nodeName string) *Lane 
 		Job: gang.LaneJobID(g.Template(), m.Node, m.Lane), RunAs: g.Spec().RunAs, Profile: g.Spec().Profile, Need: g.Spec().MemberNeed,
 	}}
 	p.assign(l, g, member)
-	p.reserveExtraMemory(l, g.Spec())
-	p.applyParkBudget(l, g.Spec())
 	p.add(l)
 	p.holdGPUs(l)
 	p.clearParked(l)

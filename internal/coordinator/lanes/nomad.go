@@ -24,6 +24,7 @@ type queuedLane struct {
 	*Lane
 	priority  int
 	overrides *gang.Overrides
+	probeBy   time.Time // when the lane stops waiting for the probe of its template
 }
 
 type submittedLane struct {
@@ -94,7 +95,7 @@ func (p *Pool) unblock(l *Lane) {
 
 // requestOpen queues a lane at the priority of its gang.
 func (p *Pool) requestOpen(l *Lane) {
-	next := queuedLane{Lane: l}
+	next := queuedLane{Lane: l, probeBy: p.step.Now().Add(probeWait)}
 	if g := p.gangOf(l); g != nil {
 		next.priority = p.engine.Tier(g.Tier()).Priority
 		next.overrides = g.Spec().Overrides
@@ -112,17 +113,24 @@ func (p *Pool) Dispatch(limit int) {
 		evaluated := l.stage >= Allocated || !l.blockedSince.IsZero()
 		return evaluated || l.rec.State != gang.LaneOpening || p.step.Now().After(l.deadline)
 	})
+	var waiting []queuedLane
 	for len(p.queue) > 0 && (limit == 0 || len(p.inFlight) < limit) {
 		l := p.queue[0]
 		p.queue = p.queue[1:]
+		if p.awaitsProbe(l) {
+			waiting = append(waiting, l)
+			continue
+		}
 		l.queued = false
 		p.step.Lanes.Wake(l.rec.ID)
 		if l.rec.State == gang.LaneOpening {
+			p.setSize(l.Lane)
 			p.inFlight = append(p.inFlight, submittedLane{l.Lane, p.step.Now().Add(placementTimeout)})
 			p.step.AddAction(msg.OpenLane{Lane: l.rec.ID, Template: l.rec.Template, TemplateVersion: l.rec.TemplateVersion,
 				Node: l.rec.Node, UUIDs: l.rec.UUIDs, Job: l.rec.Job, Overrides: l.overrides, ExtraMiB: l.rec.ExtraMiB})
 		}
 	}
+	p.queue = slices.Insert(p.queue, 0, waiting...)
 }
 
 // MarkOpened records that Nomad has registered the lane's jobs from a version of the template.

@@ -68,7 +68,10 @@ func (w *writer) callFor(a msg.Action) {
 	case msg.ProbeTemplate:
 		w.startCall(callKey("template/"+a.Name), &call{}, w.nomadSlots, func(ctx context.Context) msg.Input {
 			t, err := cfg.Nomad.CheckTemplate(ctx, a.Name)
-			return msg.TemplateProbed{Name: a.Name, Version: t.Version, ParkBytes: t.ParkBytes, NodeMemoryPercent: t.NodeMemoryPercent, Err: err}
+			return msg.TemplateProbed{
+				Name: a.Name, Version: t.Version, Need: t.Need, NeedPerGPU: t.NeedPerGPU,
+				ParkBytes: t.ParkBytes, NodeMemoryPercent: t.NodeMemoryPercent, Err: err,
+			}
 		})
 	case msg.SubmitWarmups:
 		w.startCall(callKey("warmup/"+a.Spec.Model), &call{}, w.warmupSlots, func(ctx context.Context) msg.Input {

@@ -21,7 +21,7 @@ const (
 var (
 	parkedLanesDesc   = gaugeDesc("gangd_parked_lanes", "Lanes that have a model parked in host RAM, summed over its versions. Models beyond 64 are summed as (other).", "model")
 	parkingUsedDesc   = gaugeDesc("gangd_parking_used_bytes", "Host RAM that lanes use for active and parked models.")
-	parkingBudgetDesc = gaugeDesc("gangd_parking_budget_bytes", "The park_memory of all lanes that can switch models.")
+	parkingBudgetDesc = gaugeDesc("gangd_parking_budget_bytes", "The RAM for models of all lanes that can switch models.")
 )
 
 func collectParking(out chan<- prometheus.Metric, s *client.ParkingSummary) {

@@ -18,7 +18,7 @@ type OpenLane struct {
 	Job             string
 	// Overrides are the overrides of the gang that the lane is opened for, or nil.
 	Overrides *gang.Overrides
-	// ExtraMiB is added to the template's memory.
+	// ExtraMiB is added to the template's memory. It is negative on a small node.
 	ExtraMiB int
 }
 

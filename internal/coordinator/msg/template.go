@@ -186,6 +186,7 @@ type ProbeTemplate struct{ Name string }
 type TemplateProbed struct {
 	Name              string
 	Version           uint64
+	Need, NeedPerGPU  gang.Need
 	ParkBytes         int64
 	NodeMemoryPercent int
 	Err               error

@@ -96,6 +96,12 @@ func (r *Registry) ProbeDue() {
 	}
 }
 
+// Probing reports whether a probe of the template is planned or in progress.
+func (r *Registry) Probing(name string) bool {
+	tmpl := r.byName[name]
+	return tmpl != nil && (tmpl.hold.probing || !tmpl.hold.probeAt.IsZero())
+}
+
 // HandleProbeResult applies the result of a probe. It reports whether a hold started or ended.
 func (r *Registry) HandleProbeResult(in msg.TemplateProbed) (changed bool) {
 	tmpl := r.byName[in.Name]
@@ -109,7 +115,10 @@ func (r *Registry) HandleProbeResult(in msg.TemplateProbed) (changed bool) {
 		tmpl.hold.probeLater(r.step.Now())
 		return false
 	}
-	tmpl.park.update(in.Version, Parking{Bytes: in.ParkBytes, NodeMemoryPercent: in.NodeMemoryPercent})
+	tmpl.updateParking(Parking{
+		Version: in.Version, Bytes: in.ParkBytes, NodeMemoryPercent: in.NodeMemoryPercent,
+		memoryMiB: in.Need.MemoryMiB, memoryPerGPUMiB: in.NeedPerGPU.MemoryMiB,
+	})
 	changed = tmpl.hold.why != ""
 	if changed {
 		tmpl.hold.why = ""

@@ -27,26 +27,7 @@ type template struct {
 	version   uint64
 	gangCount int // the number of unfinished gangs that use the template
 	hold      templateHold
-	park      parkBudget
-}
-
-// Parking holds a template's park_memory and gangd_node_memory_percent.
-type Parking struct {
-	Bytes             int64
-	NodeMemoryPercent int
-}
-
-// parkBudget is the Parking of one version of a template. It is not part of a gang's
-// specification, because it must match the memory of the version that a lane is opened from.
-type parkBudget struct {
-	version uint64
-	parking Parking
-}
-
-func (b *parkBudget) update(version uint64, parking Parking) {
-	if version >= b.version {
-		*b = parkBudget{version, parking}
-	}
+	parking   Parking
 }
 
 // Retain counts a gang that uses a template.
@@ -85,8 +66,16 @@ func (r *Registry) raiseVersion(tmpl *template, version uint64) {
 
 // DropVersion discards a version that Nomad no longer has.
 func (r *Registry) DropVersion(name string, version uint64) {
-	if tmpl := r.byName[name]; tmpl != nil && tmpl.version == version {
+	tmpl := r.byName[name]
+	if tmpl == nil {
+		return
+	}
+	if tmpl.version == version {
 		tmpl.version = 0
+	}
+	if tmpl.parking.Version == version {
+		tmpl.parking = Parking{}
+		tmpl.hold.probeAt = r.step.Now()
 	}
 }
 
@@ -94,16 +83,11 @@ func (r *Registry) DropVersion(name string, version uint64) {
 func (r *Registry) Read(name string, t msg.Template) {
 	if tmpl := r.byName[name]; tmpl != nil {
 		r.raiseVersion(tmpl, t.Version)
-		tmpl.park.update(t.Version, Parking{Bytes: t.ParkBytes, NodeMemoryPercent: t.NodeMemoryPercent})
+		tmpl.updateParking(Parking{
+			Version: t.Version, Bytes: t.ParkBytes, NodeMemoryPercent: t.NodeMemoryPercent,
+			memoryMiB: t.Need.MemoryMiB, memoryPerGPUMiB: t.NeedPerGPU.MemoryMiB,
+		})
 	}
-}
-
-// Parking returns the settings of a version, if they are known.
-func (r *Registry) Parking(name string, version uint64) (parking Parking, ok bool) {
-	if tmpl := r.byName[name]; tmpl != nil && tmpl.park.version == version {
-		return tmpl.park.parking, true
-	}
-	return Parking{}, false
 }
 
 // Names lists the templates in use, sorted.
