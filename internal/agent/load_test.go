@@ -27,7 +27,6 @@ import (
 	"testing"
 	"time"
 
-	consulapi "github.com/hashicorp/consul/api"
 	"github.com/hashicorp/consul/sdk/freeport"
 	"github.com/hashicorp/go-hclog"
 
@@ -62,6 +61,7 @@ type loadBench struct {
 	cluster *simCluster // nil if the cluster is simulated in a separate process
 	address string      // the agent's HTTP URL
 	agent   *exec.Cmd
+	nodes   *exec.Cmd // the separate process, if there is one
 	starts  int
 	config  string
 	link    string
@@ -114,15 +114,23 @@ func avoidDefaultNomad(t *testing.T, cfg *config.Agent) {
 	cfg.Nomad.Address = unavailable.URL
 }
 
-const profileWritten = "CPU profile written"
+const profileWritten = "profiles written"
 
-// writeProfileOnSignal completes the CPU profile of an agent that is about to be killed.
+// writeProfileOnSignal writes the profiles of an agent that is about to be killed, while its nodes are connected.
 func writeProfileOnSignal(log hclog.Logger) {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGUSR1)
 	<-signals
 	pprof.StopCPUProfile()
-	log.Info(profileWritten)
+	runtime.GC() // the heap profile describes the last collection
+	var heap bytes.Buffer
+	err := pprof.WriteHeapProfile(&heap)
+	if err == nil {
+		err = os.WriteFile(flag.Lookup("test.memprofile").Value.String(), heap.Bytes(), 0o600)
+	}
+	var memory runtime.MemStats
+	runtime.ReadMemStats(&memory)
+	log.Info(profileWritten, "goroutines", runtime.NumGoroutine(), "stacks_mib", memory.StackInuse>>20, "heap_mib", memory.HeapAlloc>>20, "error", err)
 }
 
 // TestClusterOfALoadRun is not a test. It is the entry point of the process that simulates the nodes and Nomad.
@@ -168,6 +176,7 @@ func TestLoad(t *testing.T) {
   checkpoint {}
   params = { steps = 100000, step_ms = 2000 }
 }`)
+	b.await("the long gangs are running", func() bool { return int(b.metric(`gangd_gangs{state="running"}`)) == *loadRunning })
 	started = time.Now()
 	b.submitMany(*loadQueued, `gang "waiting" {
   template = "sim"
@@ -201,6 +210,7 @@ func newLoadBench(t testing.TB) *loadBench {
 	t.Cleanup(consul.Remove)
 	dir := t.TempDir()
 	b := &loadBench{t: t, consul: consul, config: filepath.Join(dir, "agent.hcl"), log: filepath.Join(dir, "log")}
+	b.splitCores()
 	http, link := freeAddress(t), freeAddress(t)
 	b.address = "http://" + http
 	b.link = link
@@ -241,6 +251,7 @@ func (b *loadBench) simulateInSubprocess() {
 	cluster := exec.Command(os.Args[0], "-test.run=^TestClusterOfALoadRun$", "-test.timeout=0", fmt.Sprint("-load.nodes=", *loadNodes))
 	cluster.Env = append(os.Environ(), "GANGD_LOAD_CLUSTER="+address, "GANGD_LOAD_LINK="+b.link)
 	b.run(cluster)
+	b.nodes = cluster
 }
 
 // simulatorLag returns the longest delay of the simulated nodes' timers since the previous call.
@@ -275,7 +286,7 @@ func (b *loadBench) start() {
 	if *loadProfile != "" {
 		args = append(args, fmt.Sprintf("-test.cpuprofile=%s.%d", *loadProfile, b.starts), fmt.Sprintf("-test.memprofile=%s.memory.%d", *loadProfile, b.starts))
 	}
-	b.agent = exec.Command(os.Args[0], args...)
+	b.agent = agentCommand(args...)
 	b.agent.Env = append(os.Environ(), "GANGD_LOAD_CONFIG="+b.config, "GANGD_LOAD_NOMAD="+b.nomad)
 	b.gcTraces = append(b.gcTraces, b.traceCollections(b.agent))
 	b.run(b.agent)
@@ -475,11 +486,14 @@ func (b *loadBench) submitAtRate(rate int) {
 	var mu sync.Mutex
 	var acknowledged, decided latencies
 	var accepted []ganginfo.Status
+	var requests []submission
 	refused := make(map[int]int)
 	withoutRetryAfter := 0 // refusals without a Retry-After header
 	b.simulatorLag()
 	raw := b.measureRawWrites(*loadFor)
+	used := b.measureCPU()
 	callAtRate(rate, func() {
+		at := time.Now()
 		r := b.submit(b.t.Context(), shortGang)
 		mu.Lock()
 		defer mu.Unlock()
@@ -492,6 +506,7 @@ func (b *loadBench) submitAtRate(rate int) {
 		}
 		acknowledged = append(acknowledged, r.took)
 		accepted = append(accepted, r.gangs...)
+		requests = append(requests, submission{interval{at, at.Add(r.took)}, parsePhases(r.phases)})
 		if r.gangs[0].State == gang.Launching { // the response is sent after the placement is committed
 			decided = append(decided, r.took)
 		}
@@ -500,8 +515,9 @@ func (b *loadBench) submitAtRate(rate int) {
 	b.t.Logf("%d/s: %d acknowledged, %d of them placed, refused %v\n  raw Consul write %s\n  acknowledged     %s%s\n  decided          %s%s\n  %s; the simulated nodes' timers were up to %s late%s", rate, len(acknowledged), len(decided), refused,
 		writes, acknowledged, acknowledged.ratio(writes), decided, decided.ratio(writes), b.describeMemory(), b.simulatorLag(), b.warnings())
 	if withoutRetryAfter > 0 || len(acknowledged) == 0 {
-		b.t.Errorf("at %d/s, %d submissions were refused without Retry-After, or none was accepted", rate, withoutRetryAfter)
+		b.t.Fatalf("at %d/s, %d submissions were refused without Retry-After, or none was accepted", rate, withoutRetryAfter)
 	}
+	b.t.Logf("%s; nodes were reported silent %.0f times; where submissions waited:\n%s", used(), b.metric(silentHosts), b.breakdown(requests))
 	b.checkRefusals(refused, rate > specifiedRate)
 	b.awaitState(accepted, gang.State.Terminal)
 }
@@ -516,68 +532,6 @@ func callAtRate(rate int, f func()) {
 		inFlight.Go(f)
 	}
 	inFlight.Wait()
-}
-
-// measureRawWrites writes records of the usual size directly to Consul, ten a second. It delivers their latencies
-// after the duration.
-func (b *loadBench) measureRawWrites(duration time.Duration) <-chan latencies {
-	out := make(chan latencies, 1)
-	client, err := consulapi.NewClient(&consulapi.Config{Address: b.consul.Addr})
-	if err != nil {
-		b.t.Fatal(err)
-	}
-	go func() {
-		var took latencies
-		results := make(chan time.Duration, 100)
-		inFlight := 0
-		tick := time.NewTicker(100 * time.Millisecond)
-		defer tick.Stop()
-		for until := time.Now().Add(duration); time.Now().Before(until) || inFlight > 0; {
-			select {
-			case now := <-tick.C: // without waiting for earlier writes, as with submissions
-				if inFlight < cap(results) && now.Before(until) {
-					inFlight++
-					go func() {
-						started := time.Now()
-						_, err := client.KV().Put(&consulapi.KVPair{Key: "raw", Value: bytes.Repeat([]byte("x"), 300)}, nil)
-						if err != nil {
-							b.t.Log("a raw write failed:", err)
-						}
-						results <- time.Since(started)
-					}()
-				}
-			case t := <-results:
-				inFlight--
-				took = append(took, t)
-			}
-		}
-		out <- took
-	}()
-	return out
-}
-
-// latencies holds the samples of one measurement.
-type latencies []time.Duration
-
-func (l latencies) quantile(share float64) time.Duration {
-	if len(l) == 0 {
-		return 0
-	}
-	sorted := slices.Sorted(slices.Values(l))
-	return sorted[int(share*float64(len(sorted)-1))]
-}
-
-func (l latencies) String() string {
-	round := func(d time.Duration) time.Duration { return d.Round(100 * time.Microsecond) }
-	return fmt.Sprintf("p50 %s, p99 %s, max %s", round(l.quantile(0.5)), round(l.quantile(0.99)), round(l.quantile(1)))
-}
-
-func (l latencies) ratio(raw latencies) string {
-	if raw.quantile(0.5) == 0 {
-		return ""
-	}
-	of := func(share float64) float64 { return float64(l.quantile(share)) / float64(raw.quantile(share)) }
-	return fmt.Sprintf(" (%.1f, %.1f, %.1f raw writes)", of(0.5), of(0.99), of(1))
 }
 
 // warnings returns the last warnings and errors in the agent's log, or "" if there are none.

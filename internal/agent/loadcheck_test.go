@@ -46,6 +46,10 @@ func (b *loadBench) awaitState(accepted []ganginfo.Status, want func(gang.State)
 				b.t.Fatalf("accepted gang %s is %s: %s", g.ID, now.State, now.Why)
 			}
 			return want(now.State)
+		}, func() string {
+			var status json.RawMessage
+			b.get("/v1/gangs/"+string(g.ID), &status)
+			return string(status)
 		})
 	}
 }

@@ -37,6 +37,22 @@ func usageOf(pids ...int) (sum usage) {
 	return sum
 }
 
+// measureCPU returns a function that describes the CPU time of a run with simulated Nomad since this call.
+func (b *loadBench) measureCPU() func() string {
+	pids := []int{b.agent.Process.Pid, b.consul.Pid(), b.nodes.Process.Pid, os.Getpid()}
+	var before []time.Duration
+	for _, pid := range pids {
+		before = append(before, usageOf(pid).cpu)
+	}
+	return func() string {
+		var seconds []any
+		for i, pid := range pids {
+			seconds = append(seconds, (usageOf(pid).cpu - before[i]).Seconds())
+		}
+		return fmt.Sprintf("CPU seconds: agent %.0f, Consul %.0f, simulated nodes %.0f, load generator %.0f", seconds...)
+	}
+}
+
 // resources lists the usage of everything that shares the cores.
 func (b *nomadBench) resources() string {
 	first := b.firstUsage

@@ -319,6 +319,7 @@ func (b *nomadBench) failOver() (interval, []ganginfo.Status) {
 	if *loadProfile != "" {
 		b.must(b.first.Process.Signal(syscall.SIGUSR1))
 		b.await("the leader has written its profile", func() bool { return len(b.logLines(profileWritten)) > 0 })
+		b.t.Log(b.logLines(profileWritten)[0])
 	}
 	b.firstSilences = metricAt(b.firstAddress, silentHosts)
 	b.firstUsage = usageOf(b.first.Process.Pid)
