@@ -3,7 +3,7 @@ package link
 import (
 	"container/list"
 	"context"
-	"runtime"
+	"iter"
 	"slices"
 	"time"
 
@@ -24,6 +24,9 @@ type host struct {
 	lastContact time.Time
 	lastProbe   time.Time // when the host's keepers were last asked for a heartbeat
 	silent      bool
+	// heardLate is set if the host is not silent, and its last message came late. Without a driver plugin that is
+	// normal, because keepers send heartbeats only once the host is late.
+	heardLate bool
 	// reconnectDelay is how long the host waits before it connects to the next leader.
 	reconnectDelay time.Duration
 	element        *list.Element // the host's element in hostIndex.byLastContact, or nil
@@ -38,6 +41,7 @@ type hostIndex struct {
 	known map[*host]bool
 	// byLastContact lists the hosts that are not silent, ordered by their last message, oldest first.
 	byLastContact *list.List
+	heardLate     int // the number of hosts with heardLate
 	// evictedAny is set once a silent host has been evicted.
 	evictedAny bool
 	addedCount int       // number of hosts ever added
@@ -152,12 +156,24 @@ func (s *Server) markAlive(h *host) {
 }
 
 func (s *Server) recordContact(h *host) {
-	h.lastContact = time.Now()
-	s.lastContactInTerm = h.lastContact
+	now := time.Now()
+	s.hosts.setHeardLate(h, h.driver != nil && h.lastContact.Before(s.lateCutoff(now)))
+	h.lastContact = now
+	s.lastContactInTerm = now
 	if h.element == nil {
 		h.element = s.hosts.byLastContact.PushBack(h)
 	}
 	s.hosts.byLastContact.MoveToBack(h.element)
+}
+
+func (all *hostIndex) setHeardLate(h *host, late bool) {
+	switch {
+	case late && !h.heardLate:
+		all.heardLate++
+	case !late && h.heardLate:
+		all.heardLate--
+	}
+	h.heardLate = late
 }
 
 // LastContact returns when a message was last received from the host with this GPU.
@@ -188,7 +204,7 @@ func (s *Server) lateCutoff(now time.Time) time.Time { return now.Add(-s.silence
 // watchHosts emits HostSilent for silent hosts, and Isolated if the leader has lost contact with all hosts. Hosts get
 // a grace period after this process has paused, and after it has become the leader and ended all streams.
 func (s *Server) watchHosts(ctx context.Context) {
-	tick := time.NewTicker(s.silentAfter / 18)
+	tick := time.NewTicker(s.silentAfter / 19) // not a multiple of sendSlot, or every sample would see the same phase of a burst
 	defer tick.Stop()
 	last := time.Now()
 	grace := last
@@ -197,7 +213,7 @@ func (s *Server) watchHosts(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case due := <-tick.C:
-			runtime.Gosched() // a timer skips the run queue, so yield to measure that queue's delay
+			s.turnstile.pass() // behind the heartbeats that have already arrived, to measure their delay
 			s.recordLag(time.Now(), time.Since(due))
 		}
 		now := time.Now()
@@ -256,6 +272,7 @@ func (s *Server) markSilent(cutoff time.Time) [][]string {
 	for s.hosts.anyBefore(cutoff) {
 		h := s.hosts.byLastContact.Remove(s.hosts.byLastContact.Front()).(*host)
 		h.element = nil
+		s.hosts.setHeardLate(h, false)
 		if h.indexedGPUs > 0 && !h.silent {
 			h.silent = true
 			out = append(out, slices.Clone(h.uuids))
@@ -282,22 +299,33 @@ func (s *Server) probeKeepers(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	cutoff := s.lateCutoff(now)
-	if !s.hosts.anyBefore(cutoff) {
+	// In an overload, a driver's heartbeat is probably waiting to be read, so the probe is left to the next renewal.
+	trustDrivers := s.leader.Overloaded || s.catchingUp(now)
+	due := make(map[*host]bool)
+	for h := range s.hosts.lastHeardBefore(cutoff) {
+		if h.lastProbe.Before(cutoff) && (h.driver == nil || !trustDrivers) {
+			h.lastProbe = now
+			due[h] = true
+		}
+	}
+	if len(due) == 0 {
 		return
 	}
 	for _, k := range s.keepers {
-		if len(k.uuids) == 0 {
-			continue
+		if len(k.uuids) > 0 && due[s.hosts.byUUID[k.uuids[0]]] {
+			mailbox.Notify(k.probe)
 		}
-		h := s.hosts.byUUID[k.uuids[0]]
-		if h == nil || !h.lastContact.Before(cutoff) || !h.lastProbe.Before(cutoff) && !h.lastProbe.Equal(now) {
-			continue
+	}
+}
+
+// lastHeardBefore yields the hosts that are not silent, and had their last contact before cutoff.
+func (all *hostIndex) lastHeardBefore(cutoff time.Time) iter.Seq[*host] {
+	return func(yield func(*host) bool) {
+		for e := all.byLastContact.Front(); e != nil; e = e.Next() {
+			if h := e.Value.(*host); !h.lastContact.Before(cutoff) || !yield(h) {
+				return
+			}
 		}
-		if (s.leader.Overloaded || s.catchingUp(now)) && h.driver != nil {
-			continue // the driver's heartbeat is probably waiting to be read, so leave the probe to the next renewal
-		}
-		h.lastProbe = now
-		mailbox.Notify(k.probe)
 	}
 }
 

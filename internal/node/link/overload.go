@@ -1,8 +1,6 @@
 package link
 
 import (
-	"net"
-	"runtime"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -14,40 +12,55 @@ import (
 // follow would keep it overloaded. As in memberlist's Lifeguard, the agent therefore monitors its own health. While
 // it is overloaded, both sides send less often and wait longer.
 const (
-	// overloadLag is the average scheduling delay above which an agent is behind.
-	overloadLag = 50 * time.Millisecond
-	// overloadAfter is how long the agent must stay behind to count as overloaded. A garbage collection, or the
-	// reconnections after a failover, finish sooner than that.
-	overloadAfter = 5 * time.Second
-	// maxLag caps each sample, so that one pause is not an overload.
-	maxLag     = 5 * overloadLag
-	lagSamples = 20
+	// An agent is behind while its scheduling delay exceeds overloadLag, or while overloadLatePercent of the hosts'
+	// latest messages came late. Those reveal delays that the agent cannot measure itself, as in the kernel or the
+	// network. A host that has failed sends nothing, so it does not count.
+	overloadLag         = 50 * time.Millisecond
+	overloadLatePercent = 20
+	// overloadAfter is how long the agent must have been behind to count as overloaded. It is longer than a garbage
+	// collection. It is shorter than deadAfter, because nodes that time out and reconnect multiply the load.
+	overloadAfter = 2 * time.Second
+	// recoveryDivisor is how much less the time counts in which the agent keeps up. An overloaded agent catches up
+	// for a moment every few seconds, and that must not restart the count.
+	recoveryDivisor = 4
+	// maxSampleTime caps each sample, so that one pause is not an overload.
+	maxSampleTime = 500 * time.Millisecond
 	// overloadHosts is the cluster size from which the link is a significant part of the load.
 	overloadHosts = 100
-	// overloadHold is how long the delay must stay low before the overload ends. The slowdown itself lowers the
-	// delay, so with a shorter time the overload would keep ending and starting again.
+	// overloadHold is how long the agent must keep up before the overload ends. The slowdown itself lowers the
+	// load, so with a shorter time the overload would keep ending and starting again.
 	overloadHold = 2 * time.Minute
 	// heartbeatSlowdown multiplies the heartbeat interval and SilentAfter during an overload.
 	heartbeatSlowdown = 3
 	// renewalSlowdown multiplies renewInterval during an overload. The product must stay below deadAfter, and below
 	// the time for which a keeper may write after a renewal from the leader.
 	renewalSlowdown = 2
-	// catchUpTime is how long the agent must run without a stall before it trusts a host's silence.
+	// catchUpTime is how long the agent must keep up before it trusts a host's silence.
 	catchUpTime = 100 * time.Millisecond
 	// recoveryTime is how long nodes may take to return to the normal heartbeat interval.
 	recoveryTime = 5 * time.Second
-	// acceptBatch is how many connections are accepted before other goroutines get their turn.
-	acceptBatch = 32
 )
 
-// overloadDetector derives the agent's health from its scheduling delay.
+// overloadDetector derives the agent's health from how often it is behind.
 type overloadDetector struct {
-	lag time.Duration // moving average of the scheduling delay
-	// behindSince is zero unless lag exceeds overloadLag.
-	behindSince time.Time
-	// stalledAt is the time of the last single delay above overloadLag.
-	stalledAt       time.Time
+	sampledAt time.Time
+	// behindFor grows while the agent is behind, up to overloadAfter, and shrinks while it keeps up.
+	behindFor time.Duration
+	// behindAt is when the agent was last behind.
+	behindAt        time.Time
 	overloadedUntil time.Time
+}
+
+// record adds a sample, which stands for the time since the previous one.
+func (d *overloadDetector) record(now time.Time, behind bool) {
+	elapsed := min(now.Sub(d.sampledAt), maxSampleTime)
+	d.sampledAt = now
+	if !behind {
+		d.behindFor = max(0, d.behindFor-elapsed/recoveryDivisor)
+		return
+	}
+	d.behindAt = now
+	d.behindFor = min(d.behindFor+elapsed, overloadAfter)
 }
 
 // Overloaded reports whether this agent has slowed down the link because it cannot keep up.
@@ -60,16 +73,10 @@ func (s *Server) Overloaded() bool {
 func (s *Server) recordLag(now time.Time, lag time.Duration) {
 	s.mu.Lock()
 	d := &s.overload
-	d.lag += (min(lag, maxLag) - d.lag) / lagSamples
-	if lag > overloadLag {
-		d.stalledAt = now
-	}
-	switch {
-	case d.lag <= overloadLag || len(s.hosts.known) < overloadHosts:
-		d.behindSince = time.Time{}
-	case d.behindSince.IsZero():
-		d.behindSince = now
-	case now.Sub(d.behindSince) >= overloadAfter:
+	large := len(s.hosts.known) >= overloadHosts
+	manyLate := large && 100*s.hosts.heardLate > overloadLatePercent*len(s.hosts.known)
+	d.record(now, lag > overloadLag || manyLate)
+	if large && d.behindFor == overloadAfter {
 		d.overloadedUntil = now.Add(overloadHold)
 	}
 	wasOverloaded := s.leader.Overloaded
@@ -95,9 +102,9 @@ func (s *Server) silenceLimit(now time.Time) time.Duration {
 	return s.silentAfter
 }
 
-// catchingUp reports whether the agent has just stalled, so that heartbeats may be waiting to be read.
+// catchingUp reports whether the agent has just been behind, so that heartbeats may be waiting to be read.
 // The caller holds s.mu.
-func (s *Server) catchingUp(now time.Time) bool { return now.Sub(s.overload.stalledAt) < catchUpTime }
+func (s *Server) catchingUp(now time.Time) bool { return now.Sub(s.overload.behindAt) < catchUpTime }
 
 // effectiveSilenceLimit is like silenceLimit, but returns the longer overload limit while the agent is catching up.
 func (s *Server) effectiveSilenceLimit(now time.Time) time.Duration {
@@ -115,20 +122,4 @@ func (s *Server) renewalPeriod(announced *linkpb.Leader) time.Duration {
 		return renewalSlowdown * s.renewEvery
 	}
 	return s.renewEvery
-}
-
-// yieldingListener leaves a burst of connections in the kernel's queue while the agent is busy.
-// Thousands of concurrent handshakes would delay everything else, including the leader's heartbeats.
-type yieldingListener struct {
-	net.Listener
-	accepted int
-}
-
-// Accept implements net.Listener. It is not safe for concurrent use.
-func (l *yieldingListener) Accept() (net.Conn, error) {
-	l.accepted++
-	if l.accepted%acceptBatch == 0 {
-		runtime.Gosched()
-	}
-	return l.Listener.Accept()
 }

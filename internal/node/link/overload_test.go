@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -25,36 +26,57 @@ func joinHosts(s *Server, n int) {
 // makeOverloaded adds hosts and scheduling delays until the server considers itself overloaded.
 func makeOverloaded(s *Server) {
 	joinHosts(s, overloadHosts)
-	for range 10 {
-		s.recordLag(time.Now().Add(-overloadAfter), time.Second)
-	}
+	s.mu.Lock()
+	s.overload.behindFor = overloadAfter
+	s.mu.Unlock()
 	s.recordLag(time.Now(), time.Second)
 }
 
 func TestOverload_Detection(t *testing.T) {
+	const tick = 50 * time.Millisecond
+	// A period is a stretch of samples with one scheduling delay, in which some of the hosts send heartbeats.
+	type period struct {
+		lasts, lag time.Duration
+		heard      int
+	}
+	healthy := period{30 * time.Second, 0, 200}
 	for name, c := range map[string]struct {
-		hosts, samples int
-		lag            time.Duration
-		want           bool
+		hosts   int
+		repeats int
+		periods []period
+		want    bool
 	}{
-		"busy":          {2000, 1000, 40 * time.Millisecond, false},
-		"one pause":     {2000, 1, time.Minute, false},
-		"small cluster": {99, 1000, time.Second, false},
-		"a failover":    {2000, 12, 300 * time.Millisecond, false},
-		"lagging":       {100, 70, 100 * time.Millisecond, true},
-		"starved":       {2000, 10, time.Second, true},
+		"busy":                        {200, 1, []period{{time.Minute, 40 * time.Millisecond, 200}}, false},
+		"one pause":                   {200, 1, []period{healthy, {time.Minute, time.Minute, 200}, healthy}, false},
+		"garbage collections":         {200, 4, []period{healthy, {time.Second, 200 * time.Millisecond, 200}}, false},
+		"a partition heals":           {200, 1, []period{healthy, {time.Minute, 0, 0}, healthy}, false},
+		"small cluster":               {99, 1, []period{{time.Minute, time.Second, 99}}, false},
+		"half of the hosts fail":      {200, 1, []period{healthy, {time.Minute, 0, 100}}, false},
+		"lagging":                     {100, 1, []period{{4 * time.Second, 100 * time.Millisecond, 100}}, true},
+		"lagging, with short breaks":  {200, 5, []period{{time.Second, 100 * time.Millisecond, 200}, {time.Second, 0, 200}}, true},
+		"heartbeats are delayed":      {200, 4, []period{{700 * time.Millisecond, 0, 100}, {tick, 0, 200}}, true},
+		"a few hosts are always late": {200, 50, []period{{700 * time.Millisecond, 0, 190}, {tick, 0, 200}}, false},
 	} {
-		s, _ := newIdleServer()
-		joinHosts(s, c.hosts)
-		now := time.Now()
-		for range c.samples {
-			now = now.Add(c.lag)
-			s.recordLag(now, c.lag)
-		}
-		s.SetLeader(true, "", gang.Sealed{})
-		if got := s.Overloaded(); got != c.want {
-			t.Errorf("%s: overloaded is %t, want %t", name, got, c.want)
-		}
+		synctest.Test(t, func(t *testing.T) {
+			s, _ := newIdleServer()
+			joinHosts(s, c.hosts)
+			for h := range s.hosts.known {
+				h.driver = new(driverStream)
+			}
+			overloaded := false
+			for _, p := range slices.Repeat(c.periods, c.repeats) {
+				for end := time.Now().Add(p.lasts); time.Now().Before(end); {
+					time.Sleep(max(tick, p.lag))
+					joinHosts(s, p.heard)
+					s.recordLag(time.Now(), p.lag)
+					s.markSilent(time.Now().Add(-s.effectiveSilenceLimit(time.Now())))
+					overloaded = overloaded || s.Overloaded()
+				}
+			}
+			if overloaded != c.want {
+				t.Errorf("%s: overloaded is %t, want %t", name, overloaded, c.want)
+			}
+		})
 	}
 }
 
@@ -108,7 +130,7 @@ func TestWatchHosts_MeasuresItsOwnDelay(t *testing.T) {
 		time.Sleep(time.Minute)
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.overload.stalledAt.IsZero() {
+		if s.overload.behindAt.IsZero() {
 			t.Error("the agent has not noticed its stall")
 		}
 	})

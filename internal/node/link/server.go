@@ -83,6 +83,7 @@ type Server struct {
 	silentAfter, renewEvery time.Duration
 	maxMissed               int
 	guard                   Guard
+	turnstile               turnstile
 	ownershipChecks         chan struct{}      // semaphore of size maxOwnershipChecks
 	streams, execStreams    *connlimit.Counter // open streams per identified node
 
@@ -130,6 +131,7 @@ func newServer(log hclog.Logger, observe func(Event), guard Guard, idle time.Dur
 		renewEvery:      renewInterval,
 		maxMissed:       maxMissedRenewals,
 		guard:           guard,
+		turnstile:       newTurnstile(),
 		ownershipChecks: make(chan struct{}, maxOwnershipChecks),
 		streams:         connlimit.New(maxNodeStreams),
 		execStreams:     connlimit.New(maxNodeStreams),
@@ -154,7 +156,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	})
 	defer stop()
 	limit := connectionLimit()
-	if err := server.Serve(connlimit.Listen(&yieldingListener{Listener: l}, limit, limit-limit/4)); err != nil && ctx.Err() == nil {
+	if err := server.Serve(connlimit.Listen(&yieldingListener{Listener: l, turnstile: s.turnstile}, limit, limit-limit/4)); err != nil && ctx.Err() == nil {
 		return fmt.Errorf("serve the link on %s: %w", l.Addr(), err)
 	}
 	return nil

@@ -21,9 +21,10 @@ import (
 // Limits of one connection.
 const (
 	maxHeaderBytes = 16 << 10
-	// readBufferBytes is small because there are thousands of connections, and
-	// most messages are heartbeats.
-	readBufferBytes = 2 << 10
+	// The buffers are small because there are thousands of connections, and most messages are heartbeats and
+	// renewals. grpc-go pools write buffers, but in a burst of renewals every connection holds one.
+	readBufferBytes  = 2 << 10
+	writeBufferBytes = 4 << 10
 	// sendTimeout is how long a client that does not read may block a message.
 	sendTimeout = 4 * time.Second
 	// halfClosedTimeout is how long a stream may stay open after the client has sent everything.
@@ -44,6 +45,7 @@ func (s *Server) newGRPCServer(ctx context.Context) *grpc.Server {
 		grpc.MaxRecvMsgSize(maxMessageBytes),
 		grpc.MaxHeaderListSize(maxHeaderBytes),
 		grpc.ReadBufferSize(readBufferBytes),
+		grpc.WriteBufferSize(writeBufferBytes),
 		grpc.StaticConnWindowSize(windowBytes),
 		grpc.StaticStreamWindowSize(windowBytes),
 	)
