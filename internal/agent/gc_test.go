@@ -31,10 +31,24 @@ func TestTuneGC_EnvironmentOverridesDefaults(t *testing.T) {
 	}
 }
 
-func TestGCPercent_GrowsWithTheHeap(t *testing.T) {
-	for liveMiB, want := range map[uint64]int{0: 100, 15: 100, 50: 400, 160: 1000, 1200: 1000} {
-		if got := gcPercent(liveMiB << 20); got != want {
-			t.Errorf("GOGC is %d for %d MiB, want %d", got, liveMiB, want)
+func TestGCTuner_FollowsASustainedAllocationRate(t *testing.T) {
+	for name, c := range map[string]struct {
+		mibPerSecond, seconds uint64
+		atLeast, atMost       int
+	}{
+		"idle":                {0, 600, 100, 100},
+		"the specified rate":  {15, 600, 100, 100},
+		"a failover":          {80, 3, 100, 100},
+		"ten times that rate": {50, 60, 800, 1000},
+		"a flood":             {1000, 600, 1000, 1000},
+	} {
+		var tuner gcTuner
+		percent := 0
+		for second := range c.seconds + 1 {
+			percent = tuner.sample(second * c.mibPerSecond << 20)
+		}
+		if percent < c.atLeast || percent > c.atMost {
+			t.Errorf("%s: GOGC is %d, want %d to %d", name, percent, c.atLeast, c.atMost)
 		}
 	}
 }
