@@ -125,7 +125,7 @@ func (r *agentReader) connectionBlocks() []blockSchema {
 					doc: "A `file://` or `s3://` URL in the syntax of gocloud.dev/blob, such as `s3://BUCKET?region=REGION`. All agents and " +
 						"nodes must reach the same store through it."},
 				attribute{name: "outage_timeout", set: timeout(&a.Blob.OutageTimeout), def: "1 hour",
-					doc: "How long a finished gang's result waits on its node while the store is unavailable."},
+					doc: "How long a runner's result waits on its node while the store is unavailable."},
 			)},
 	}
 }

@@ -134,7 +134,10 @@ func (o *Overrides) Names() []string {
 	if o == nil {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(OverrideNames), func(name string) bool { return o.attributeFor(name) == "" })
+	uses := o.uses()
+	return slices.DeleteFunc(slices.Clone(OverrideNames), func(name string) bool {
+		return !slices.ContainsFunc(uses, func(use overrideUse) bool { return use.set && use.override == name })
+	})
 }
 
 // Validate checks the overrides. The error joins one FieldError for each invalid override.

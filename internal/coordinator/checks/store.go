@@ -27,7 +27,7 @@ const (
 // A host is excluded only if it failed twice, and another host wrote successfully in between. When the store is down
 // for all hosts, none is excluded, and gangs start and wait for the store as usual.
 type Store struct {
-	hosts  []*storeHost // sorted by UUID
+	hosts  []storeHost // sorted by UUID; not pointers, because every tick scans them
 	lastID uint64
 	// lastPassed is the ID of the newest check that passed.
 	lastPassed uint64
@@ -52,13 +52,13 @@ type StoreFailure struct {
 }
 
 func (s *Store) find(uuid string) (int, bool) {
-	return slices.BinarySearchFunc(s.hosts, uuid, func(h *storeHost, uuid string) int { return cmp.Compare(h.uuid, uuid) })
+	return slices.BinarySearchFunc(s.hosts, uuid, func(h storeHost, uuid string) int { return cmp.Compare(h.uuid, uuid) })
 }
 
 // AddHost adds a host, if it is new. Its first check is due immediately.
 func (s *Store) AddHost(uuid string) {
 	if at, known := s.find(uuid); !known {
-		s.hosts = slices.Insert(s.hosts, at, &storeHost{uuid: uuid})
+		s.hosts = slices.Insert(s.hosts, at, storeHost{uuid: uuid})
 	}
 }
 
@@ -89,9 +89,9 @@ func (h *storeHost) expedite() bool {
 // TakeDue returns the checks to send now, the most overdue first.
 func (s *Store) TakeDue(now time.Time) (checks []msg.CheckNode) {
 	var due []*storeHost
-	for _, h := range s.hosts {
-		if !now.Before(h.due) {
-			due = append(due, h)
+	for i := range s.hosts {
+		if !now.Before(s.hosts[i].due) {
+			due = append(due, &s.hosts[i])
 		}
 	}
 	slices.SortStableFunc(due, func(a, b *storeHost) int { return a.due.Compare(b.due) })
@@ -111,7 +111,7 @@ func (s *Store) RecordResult(now time.Time, uuid string, id uint64, err string) 
 	if !known {
 		return ""
 	}
-	h := s.hosts[at]
+	h := &s.hosts[at]
 	switch {
 	case id != h.pendingID || id == 0:
 	case err == "":
@@ -138,9 +138,9 @@ func (s *Store) RecordResult(now time.Time, uuid string, id uint64, err string) 
 // recordPass records a successful check. It makes the failing hosts due again, because the store is now known to work.
 func (s *Store) recordPass(id uint64) {
 	s.lastPassed = max(s.lastPassed, id)
-	for _, h := range s.hosts {
+	for i, h := range s.hosts {
 		if h.err != "" && !h.excluded && h.pendingID == 0 && id > h.firstFailureID {
-			h.due = time.Time{}
+			s.hosts[i].due = time.Time{}
 		}
 	}
 }

@@ -2,6 +2,7 @@ package leader
 
 import (
 	"fmt"
+	"runtime"
 	"runtime/debug"
 	"time"
 
@@ -113,6 +114,7 @@ func (f *forecaster) compute(job *view.ForecastJob) (_ msg.Forecasted, err error
 		if started.IsZero() {
 			started = time.Now()
 		}
+		runtime.Gosched() // on a single core, requests would otherwise wait for the end of a 10 ms time slice
 		return time.Since(started) > forecastTime || f.term.ctx.Err() != nil
 	})
 }

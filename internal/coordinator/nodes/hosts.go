@@ -202,7 +202,7 @@ func (r *Registry) SweepHosts() {
 }
 
 func (r *Registry) hostOf(n *node) *host {
-	for _, u := range sortedKeys(n.view.Devices) {
+	for _, u := range n.uuids {
 		if h := r.hosts[u]; h != nil {
 			return h
 		}

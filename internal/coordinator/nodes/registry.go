@@ -77,6 +77,7 @@ func New(levels int, hooks Hooks) *Registry {
 // node holds Nomad's view of a node, and the description that was last reported to the engine.
 type node struct {
 	view    View
+	uuids   []string // the keys of view.Devices, sorted
 	removed bool
 	// updateSeq orders nodes by their latest update from Nomad.
 	updateSeq uint64
@@ -135,6 +136,7 @@ func (r *Registry) setView(n *node, v View) {
 		}
 	}
 	n.view = v
+	n.uuids = sortedKeys(v.Devices)
 	n.removed = false
 	n.updateSeq = r.changes
 	shared := make(map[string]*node)

@@ -38,13 +38,14 @@ func (r *Registry) publish(n *node) {
 func (r *Registry) compose(n *node) cluster.Spec {
 	spec := cluster.Spec{ID: n.view.ID, Name: n.view.Name, Domains: n.view.Domains, Draining: n.view.Draining,
 		Capacity: n.view.Capacity, CoreMHz: n.view.CoreMHz, Foreign: n.view.Foreign}
+	spec.GPUs = slices.Grow(spec.GPUs, len(n.uuids))
 	h := r.hostOf(n)
 	if h != nil && len(h.gpus) > 0 {
 		for _, g := range h.gpus {
 			spec.GPUs = append(spec.GPUs, r.describeGPU(n, g))
 		}
 	} else { // use Nomad's list until the device plugin reports again, which may take minutes
-		for _, u := range sortedKeys(n.view.Devices) {
+		for _, u := range n.uuids {
 			spec.GPUs = append(spec.GPUs, r.describeGPU(n, n.view.Devices[u]))
 		}
 		slices.SortStableFunc(spec.GPUs, func(a, b cluster.GPU) int { return cmp.Compare(a.Index, b.Index) }) // the order in which the plugin reports them

@@ -28,7 +28,11 @@ func Elide(s string, limit int) string {
 
 // SortedKeys returns the sorted keys of a map. The state machine iterates over them, so that its effects do not
 // depend on map order.
-func SortedKeys[K ~string, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
+func SortedKeys[K ~string, V any](m map[K]V) []K {
+	keys := slices.AppendSeq(slices.Grow([]K(nil), len(m)), maps.Keys(m))
+	slices.Sort(keys)
+	return keys
+}
 
 // Postpone moves a deadline to the given time, unless it is already later.
 func Postpone(deadline *time.Time, to time.Time) {

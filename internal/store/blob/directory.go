@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 )
 
@@ -196,8 +197,14 @@ func (d directory) removeEmptyDirs(prefix string) {
 	}
 }
 
+// openReadOnly is like os.Open, for the files and directories that every request opens. O_NONBLOCK has no effect on
+// those, but without it package os makes four more system calls, to set the flag and to clear it again.
+func openReadOnly(name string) (*os.File, error) {
+	return os.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+}
+
 func syncDir(dir string) error {
-	f, err := os.Open(dir)
+	f, err := openReadOnly(dir)
 	if err != nil {
 		return err
 	}

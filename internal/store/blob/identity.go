@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net/url"
 	"os"
@@ -115,7 +116,12 @@ func (d directory) checkID() error {
 }
 
 func (d directory) readID() (string, error) {
-	content, err := os.ReadFile(filepath.Join(d.root, IDKey))
+	f, err := openReadOnly(filepath.Join(d.root, IDKey))
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	content, err := io.ReadAll(f)
 	if err != nil {
 		return "", err
 	}

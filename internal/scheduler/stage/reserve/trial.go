@@ -1,7 +1,6 @@
 package reserve
 
 import (
-	"slices"
 	"time"
 
 	"github.com/gangd/gangd/internal/gang"
@@ -50,13 +49,7 @@ func sliceTrial(e *state.Engine, pending *state.Pending, placed *placement.Resul
 // would lose more work. A run continues without a loan if it is no longer in any gang's way, or if no gang was
 // waiting at the end of its trial.
 func EndTrials(e *state.Engine) {
-	if len(e.Runs.ByEnd) == 0 || e.Runs.ByEnd[0].End.After(e.Now) {
-		return // No run is expected to end later than its trial.
-	}
-	for _, r := range slices.Clone(e.Runs.ByEnd) {
-		if !r.Loan.Trial || r.Stop != nil || r.TrialEnd().After(e.Now) {
-			continue
-		}
+	for _, r := range pastTrial(e) {
 		lender := lenderOf(e, r)
 		if !e.Config.Reclaims() || !blocksLender(e, r, lender) || r.TimeRunning(e.Now) >= contract.MaxWait {
 			r.Loan = state.Loan{}
@@ -65,6 +58,19 @@ func EndTrials(e *state.Engine) {
 		halt := protect.HaltFor(r, lender.Tier, false, e.Now, e.Config.Policy)
 		e.Stop(r, contract.Stop{Cause: contract.Preempted, Mode: halt.Mode, For: lender.ID, OnLoan: true, Trial: true, By: e.Now.Add(halt.Grace)})
 	}
+}
+
+// pastTrial lists the runs whose trial is over, and that are not stopping.
+func pastTrial(e *state.Engine) (runs []*state.Run) {
+	for _, r := range e.Runs.ByEnd {
+		if r.End.After(e.Now) {
+			break // No run is expected to end later than its trial.
+		}
+		if r.Loan.Trial && r.Stop == nil && !r.TrialEnd().After(e.Now) {
+			runs = append(runs, r)
+		}
+	}
+	return runs
 }
 
 // blocksLender reports whether a run is still in the way of its lender, which may be nil.
