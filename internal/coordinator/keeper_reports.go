@@ -25,7 +25,10 @@ func (c *Core) observeKeeper(in msg.KeeperReport) {
 		c.step.Log("ignoring keeper report for a gang outside its lane; the node may be compromised", "lane", l.ID(), "node", c.nodes.Name(l.Node()), "gang", r.Gang)
 		return
 	}
-	c.wakeForReport(l, in)
+	if _, progress := in.(msg.KeeperStep); !progress {
+		c.step.Lanes.Wake(l.ID())
+	}
+	c.step.Gangs.Wake(l.Gang())
 	c.lanes.TrackRefusal(l, in)
 	switch in := in.(type) {
 	case msg.KeeperGone:

@@ -179,6 +179,32 @@ func TestParkBudget_DoesNotWaitForeverForTheProbe(t *testing.T) {
 	w.wantMemory(w.nextOpen(), 128)
 }
 
+func TestParkBudget_ANewLeaderDoesNotGrowALaneThatNomadHas(t *testing.T) {
+	w := newGrowingWorld(t, 1, 1024)
+	w.templateErr = errors.New("timeout")
+	w.launchBeforeProbe()
+	w.wantMemory(w.nextOpen(), 128)
+	w.templateErr = nil
+	w.failOver()
+	var admits []msg.AdmitLane
+	w.until(2, "the keeper is admitted", func() bool {
+		admits = takeActions[msg.AdmitLane](w)
+		return len(admits) > 0
+	})
+	if got := admits[0].OpenedFor.ParkBytes; got > w.parkBytes {
+		t.Errorf("the keeper's budget is %d GiB in a lane of 128 GiB", got>>30)
+	}
+}
+
+func TestParkBudget_MembersThatShareANodeFitTogether(t *testing.T) {
+	w := newGrowingWorld(t, 1, 200)
+	spec := modelSpec("a")
+	spec.GPUsPerNode = 4
+	spec.MembersPerNode = 2
+	w.submitWithMemory(spec)
+	w.wantMemory(w.nextOpen(), 56)
+}
+
 func TestParkBudget_ABusyLaneLeavesNoRoomForANomadJob(t *testing.T) {
 	w := newGrowingWorld(t, 2, 1024)
 	spec := modelSpec("a")

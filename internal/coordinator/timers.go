@@ -6,7 +6,6 @@ import (
 
 	"github.com/gangd/gangd/internal/coordinator/gangs"
 	"github.com/gangd/gangd/internal/coordinator/lanes"
-	"github.com/gangd/gangd/internal/coordinator/msg"
 	"github.com/gangd/gangd/internal/coordinator/rankhealth"
 	"github.com/gangd/gangd/internal/coordinator/step"
 	"github.com/gangd/gangd/internal/gang"
@@ -74,17 +73,6 @@ func (c *Core) nextGangCheck(g *gangs.Gang) time.Time {
 		return step.Earliest(c.gangs.NextDeadline(g, limit), c.checkpoints.NextDeadline(g, limit))
 	}
 	return time.Time{}
-}
-
-// wakeForReport schedules a check of a keeper's lane and gang for the next tick. Most reports are steps. An attempt's
-// first step starts hang detection, and later ones only postpone its deadline, so they need no check.
-func (c *Core) wakeForReport(l *lanes.Lane, in msg.KeeperReport) {
-	if _, isStep := in.(msg.KeeperStep); !isStep {
-		c.step.Lanes.Wake(l.ID())
-	} else if g := c.gangs.Get(l.Gang()); g != nil && !g.SteppedAt().IsZero() {
-		return
-	}
-	c.step.Gangs.Wake(l.Gang())
 }
 
 // wakeHolders schedules a check of the lanes on these GPUs for the next tick.

@@ -50,16 +50,19 @@ func (p *Pool) fitMemoryToNode(l *Lane, g Gang) {
 	}
 	usableMiB := n.Remaining(cluster.Usable).MemoryMiB
 	templateMiB := parking.TemplateMiB(len(l.rec.GPUs))
+	wholeNode := len(l.rec.GPUs) == len(n.GPUs)
+	reduced := g.Spec().MemberNeed.MemoryMiB < templateMiB // the gang was admitted without park_memory
 	sizeMiB := templateMiB
 	percent := 0
 	switch {
-	case usableMiB < templateMiB && g.Spec().MemberNeed.MemoryMiB < templateMiB: // the gang was admitted for small nodes
+	case reduced && (usableMiB < templateMiB || !wholeNode):
 		sizeMiB = parking.RanksMiB(len(l.rec.GPUs))
 		percent = smallNodePercent
 	case mayPark(g.Spec()):
 		percent = parking.NodeMemoryPercent
 	}
-	if len(l.rec.GPUs) == len(n.GPUs) && g.PreviousFailure() != failure.LaneTooLarge {
+	// An earlier leader may have submitted the lane's job without knowing the template's settings.
+	if wholeNode && !l.inherited && g.PreviousFailure() != failure.LaneTooLarge {
 		sizeMiB = max(sizeMiB, usableMiB*percent/100)
 	}
 	if sizeMiB != templateMiB {

@@ -10,7 +10,7 @@ import (
 const maxTimerLag = 50 * time.Millisecond
 
 // stallTimer is a timeout for a message. If this process has stalled, the message may be waiting to be read, or may
-// not have been requested yet. The timer then waits again for as long as it was late, and at most doubles the timeout.
+// not have been requested yet. The timer then waits again for as long as it was late, up to deadAfter in all.
 type stallTimer struct {
 	expired func()
 
@@ -23,7 +23,7 @@ type stallTimer struct {
 
 // startStallTimer returns a timer that calls expired after the timeout.
 func startStallTimer(timeout time.Duration, expired func()) *stallTimer {
-	t := &stallTimer{expired: expired, due: time.Now().Add(timeout), spare: timeout}
+	t := &stallTimer{expired: expired, due: time.Now().Add(timeout), spare: deadAfter}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.timer = time.AfterFunc(timeout, t.fire)
@@ -35,7 +35,7 @@ func (t *stallTimer) Reset(timeout time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.due = time.Now().Add(timeout)
-	t.spare = timeout
+	t.spare = deadAfter
 	t.timer.Reset(timeout)
 }
 

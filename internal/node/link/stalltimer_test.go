@@ -8,7 +8,7 @@ import (
 
 func TestStallTimer_WaitsAgainOnlyAfterAStall(t *testing.T) {
 	const timeout = 3 * time.Second
-	for _, c := range []struct{ stall, extension time.Duration }{{0, 0}, {time.Second, time.Second}, {time.Hour, timeout}} {
+	for _, c := range []struct{ stall, extension time.Duration }{{0, 0}, {time.Second, time.Second}, {time.Hour, deadAfter}} {
 		synctest.Test(t, func(t *testing.T) {
 			started := time.Now()
 			expired := make(chan time.Time)

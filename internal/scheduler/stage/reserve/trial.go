@@ -62,10 +62,10 @@ func EndTrials(e *state.Engine) {
 
 // pastTrial lists the runs whose trial is over, and that are not stopping.
 func pastTrial(e *state.Engine) (runs []*state.Run) {
+	if len(e.Runs.ByEnd) == 0 || e.Runs.ByEnd[0].End.After(e.Now) {
+		return nil // No run is expected to end later than its trial.
+	}
 	for _, r := range e.Runs.ByEnd {
-		if r.End.After(e.Now) {
-			break // No run is expected to end later than its trial.
-		}
 		if r.Loan.Trial && r.Stop == nil && !r.TrialEnd().After(e.Now) {
 			runs = append(runs, r)
 		}
