@@ -6,9 +6,10 @@ import (
 )
 
 const (
-	// turnstileWidth is how many connections may be in the Go scheduler's run queue with data to process.
-	turnstileWidth = 32
-	// acceptBatch is how many connections are accepted before other goroutines get their turn.
+	// turnstileWidth is how many connections may be in the Go scheduler's run queue with data to process. A busy
+	// goroutine runs for 10 ms at a time, so the link still reads thousands of messages a second beside a few of those.
+	turnstileWidth = 128
+	// acceptBatch is how many connections are accepted before the existing ones get their turn.
 	acceptBatch = 32
 )
 
@@ -52,7 +53,7 @@ type yieldingListener struct {
 func (l *yieldingListener) Accept() (net.Conn, error) {
 	l.accepted++
 	if l.accepted%acceptBatch == 0 {
-		runtime.Gosched()
+		l.turnstile.pass()
 	}
 	conn, err := l.Listener.Accept()
 	if err != nil {
