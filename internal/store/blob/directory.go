@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 )
 
@@ -197,14 +196,8 @@ func (d directory) removeEmptyDirs(prefix string) {
 	}
 }
 
-// openReadOnly is like os.Open, for the files and directories that every request opens. O_NONBLOCK has no effect on
-// those, but without it package os makes four more system calls, to set the flag and to clear it again.
-func openReadOnly(name string) (*os.File, error) {
-	return os.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
-}
-
 func syncDir(dir string) error {
-	f, err := openReadOnly(dir)
+	f, err := os.Open(dir)
 	if err != nil {
 		return err
 	}

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"net/url"
 	"os"
@@ -116,12 +115,7 @@ func (d directory) checkID() error {
 }
 
 func (d directory) readID() (string, error) {
-	f, err := openReadOnly(filepath.Join(d.root, IDKey))
-	if err != nil {
-		return "", err
-	}
-	defer f.Close()
-	content, err := io.ReadAll(f)
+	content, err := os.ReadFile(filepath.Join(d.root, IDKey))
 	if err != nil {
 		return "", err
 	}
