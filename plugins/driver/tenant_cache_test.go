@@ -57,7 +57,8 @@ func TestTenantCache_IsOptional(t *testing.T) {
 func TestTenantCache_IsNotGivenToALaneOfSeveralTenants(t *testing.T) {
 	l := newLab(t)
 	c := l.task("serve", "")
-	l.runFor(c, l.tenantRun(""))
+	l.openFor(c, l.tenantRun(""))
+	l.awaitReport("the Ready report", isReady) // start no run, because its end would close the lane
 	if dir := l.execInLane(c, `echo "$XDG_CACHE_HOME"`); dir != "" {
 		t.Errorf("the runner has the cache %s", dir)
 	}
