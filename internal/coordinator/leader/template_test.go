@@ -41,7 +41,7 @@ func TestLanes_AreOpenedFromTheTemplateThatWasChecked(t *testing.T) {
 		if _, err := h.loop.Submit(ctx, []gang.Spec{simSpec(8, 8)}); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(lingerTime + 2*commitEvery) // until everything is written
+		time.Sleep(tickEvery + lingerTime + 2*commitEvery) // the retry waits until the next tick has read the template again
 		synctest.Wait()
 		h.withLock(func() {
 			// The retry does not ask for the version that is gone.
