@@ -62,8 +62,9 @@ func EndTrials(e *state.Engine) {
 
 // pastTrial lists the runs whose trial is over, and that are not stopping.
 func pastTrial(e *state.Engine) (runs []*state.Run) {
-	if len(e.Runs.ByEnd) == 0 || e.Runs.ByEnd[0].End.After(e.Now) {
-		return nil // No run is expected to end later than its trial.
+	// A run's expected end is at most the end of its trial, or an instant after a later progress report.
+	if len(e.Runs.ByEnd) == 0 || e.Runs.ByEnd[0].End.After(e.Now.Add(time.Nanosecond)) {
+		return nil
 	}
 	for _, r := range e.Runs.ByEnd {
 		if r.Loan.Trial && r.Stop == nil && !r.TrialEnd().After(e.Now) {

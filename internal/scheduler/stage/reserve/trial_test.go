@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gangd/gangd/internal/gang"
 	"github.com/gangd/gangd/internal/scheduler"
 	. "github.com/gangd/gangd/internal/sim/scenariotest"
 )
@@ -83,6 +84,20 @@ func TestTrial_WrongGuessLosesUnder15Minutes(t *testing.T) {
 			}
 			h.FinishesWithin("late", 270*time.Minute)
 		})
+	}
+}
+
+func TestTrial_AllThatEndTogetherStopTogether(t *testing.T) {
+	s := gapOf90Minutes(2*time.Hour, Learned(5*time.Minute))
+	s.Gang("second", "green", 1, 20*time.Second, 2*time.Hour, Learned(5*time.Minute))
+	s.Gang("third", "green", 1, 20*time.Second, 2*time.Hour, Learned(5*time.Minute))
+	h := s.Run(t, Day)
+	h.Stops("green", scheduler.Preempted, 3)
+	want := h.Gangs["late"].Attempts[0].To
+	for _, name := range []gang.ID{"second", "third"} {
+		if got := h.Gangs[name].Attempts[0].To; got != want {
+			t.Errorf("%s stopped at %s, want %s", name, got, want)
+		}
 	}
 }
 
