@@ -191,7 +191,7 @@ func TestParkBudget_ANewLeaderDoesNotGrowALaneThatNomadHas(t *testing.T) {
 		admits = takeActions[msg.AdmitLane](w)
 		return len(admits) > 0
 	})
-	if got := admits[0].OpenedFor.ParkBytes; got > w.parkBytes {
+	if got := admits[0].OpenedFor.ParkBytes; got != w.parkBytes {
 		t.Errorf("the keeper's budget is %d GiB in a lane of 128 GiB", got>>30)
 	}
 }
@@ -201,8 +201,28 @@ func TestParkBudget_MembersThatShareANodeFitTogether(t *testing.T) {
 	spec := modelSpec("a")
 	spec.GPUsPerNode = 4
 	spec.MembersPerNode = 2
+	w.await(w.submitWithMemory(spec), gang.Succeeded)
+	opens := takeActions[msg.OpenLane](w)
+	if len(opens) != 2 {
+		t.Fatalf("%d lanes opened, want 2", len(opens))
+	}
+	for _, open := range opens {
+		w.wantMemory(open, 56)
+	}
+}
+
+func TestParkBudget_AGangKeepsItsSizeWhenTheTemplateGrows(t *testing.T) {
+	w := newGrowingWorld(t, 1, 1024)
+	w.setMemory(1024, 1000)
+	spec := modelSpec("a")
+	spec.GPUs, spec.GPUsPerNode = 4, 4
 	w.submitWithMemory(spec)
-	w.wantMemory(w.nextOpen(), 56)
+	w.templateNeed.MemoryMiB = 256 << 10
+	w.parkBytes = 200 << 30
+	w.version++
+	w.send(msg.TemplateSeen{Name: "ddim", Version: w.version})
+	w.setMemory(1024, 0)
+	w.wantMemory(w.nextOpen(), 128)
 }
 
 func TestParkBudget_ABusyLaneLeavesNoRoomForANomadJob(t *testing.T) {

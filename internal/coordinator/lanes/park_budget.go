@@ -51,12 +51,13 @@ func (p *Pool) fitMemoryToNode(l *Lane, g Gang) {
 	usableMiB := n.Remaining(cluster.Usable).MemoryMiB
 	templateMiB := parking.TemplateMiB(len(l.rec.GPUs))
 	wholeNode := len(l.rec.GPUs) == len(n.GPUs)
-	reduced := g.Spec().MemberNeed.MemoryMiB < templateMiB // the gang was admitted without park_memory
+	admittedMiB := g.Spec().MemberNeed.MemoryMiB
+	reduced := admittedMiB < templateMiB // admitted without park_memory, or before the template grew
 	sizeMiB := templateMiB
 	percent := 0
 	switch {
 	case reduced && (usableMiB < templateMiB || !wholeNode):
-		sizeMiB = parking.RanksMiB(len(l.rec.GPUs))
+		sizeMiB = max(parking.RanksMiB(len(l.rec.GPUs)), admittedMiB)
 		percent = smallNodePercent
 	case mayPark(g.Spec()):
 		percent = parking.NodeMemoryPercent
