@@ -16,8 +16,8 @@ import (
 // keeps it under 2 GiB, even with a full queue.
 const (
 	// Each bytesPerPercent of allocations a second beyond ordinaryRate adds one percent to GOGC.
-	ordinaryRate    = 20 << 20
-	bytesPerPercent = 24 << 10
+	ordinaryRate    = 28 << 20
+	bytesPerPercent = 16 << 10
 	minGCPercent    = 100
 	maxGCPercent    = 1000
 	// gcPercentStep keeps changes rare, because each stops the world.

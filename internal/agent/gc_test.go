@@ -39,6 +39,7 @@ func TestGCTuner_FollowsASustainedAllocationRate(t *testing.T) {
 		"idle":                {0, 600, 100, 100},
 		"the specified rate":  {15, 600, 100, 100},
 		"a failover":          {80, 3, 100, 100},
+		"a cold start":        {35, 40, 100, 100},
 		"ten times that rate": {50, 60, 800, 1000},
 		"a flood":             {1000, 600, 1000, 1000},
 	} {

@@ -8,6 +8,8 @@ import (
 const (
 	// turnstileWidth is how many connections may be in the Go scheduler's run queue with data to process. A busy
 	// goroutine runs for 10 ms at a time, so the link still reads thousands of messages a second beside a few of those.
+	// A width of 32 shortens submissions under overload, but delays heartbeats until healthy nodes are suspect. With 8,
+	// handshakes time out and lanes are lost.
 	turnstileWidth = 128
 	// acceptBatch is how many connections are accepted before the existing ones get their turn.
 	acceptBatch = 32
