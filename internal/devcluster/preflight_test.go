@@ -53,6 +53,19 @@ func TestPrograms_PreferOwnPluginsToPath(t *testing.T) {
 	}
 }
 
+func TestPrograms_TheWheelUsesACompleteInstallation(t *testing.T) {
+	prefix := t.TempDir()
+	t.Setenv("PATH", prefix+"/bin")
+	for _, file := range []string{"bin/nomad", "bin/consul", "bin/gangd-ddim", "lib/gangd/plugins/gangd-device", "lib/gangd/plugins/gangd-driver"} {
+		writeProgram(t, prefix+"/"+file, "echo Product v1.14.0")
+	}
+	got, err := findPrograms(t.Context(), t.TempDir()+"/venv/bin/gangd")
+	must(t, err)
+	if want := prefix + "/lib/gangd/plugins/gangd-driver"; got["gangd-driver"] != want {
+		t.Errorf("gangd-driver is %s, want %s", got["gangd-driver"], want)
+	}
+}
+
 func TestBusyPort_IsNamedInTheError(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)

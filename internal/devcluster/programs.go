@@ -16,6 +16,9 @@ import (
 
 const versionTimeout = time.Minute
 
+// pluginDir is where an installation has its plugins, relative to its bin directory.
+const pluginDir = "../lib/gangd/plugins"
+
 // programs maps a program's name to its absolute path.
 type programs map[string]string
 
@@ -43,9 +46,14 @@ func findPrograms(ctx context.Context, self string) (programs, error) {
 		}
 		found[d.name] = path
 	}
-	lib := filepath.Join(bin, "../lib/gangd/plugins")
+	lib := filepath.Join(bin, pluginDir)
+	// The wheel's gangd comes alone, and uses the plugins of a complete installation on PATH.
+	installedLib := lib
+	if runner := firstExecutable("gangd-ddim"); runner != "" {
+		installedLib = filepath.Join(filepath.Dir(runner), pluginDir)
+	}
 	for _, name := range companions {
-		found[name] = firstExecutable(filepath.Join(lib, name), filepath.Join(bin, name), name)
+		found[name] = firstExecutable(filepath.Join(lib, name), filepath.Join(bin, name), name, filepath.Join(installedLib, name))
 		if found[name] == "" {
 			errs = append(errs, fmt.Errorf("%s is not in %s, %s or PATH: install the complete gangd package", name, lib, bin))
 		}
