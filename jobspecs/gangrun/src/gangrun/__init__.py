@@ -21,7 +21,7 @@ gangrun needs only the standard library of CPython 3.9 or newer. Its extras add 
 on PyPI, so install the wheel in `share/gangd/python`, or a clone or git URL of gangd:
 
     pip install ./jobspecs/gangrun
-    pip install "gangrun[diffusers] @ git+$GANGD_REPOSITORY#subdirectory=jobspecs/gangrun"
+    pip install "gangrun[diffusers] @ git+file://localhost/path/to/gangd#subdirectory=jobspecs/gangrun"
 
 The version ends with a digest of the code, so the same commands upgrade any other build.
 
