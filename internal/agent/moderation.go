@@ -109,6 +109,6 @@ func moderationWarnings(cfg *config.Videos) []client.Finding {
 	return []client.Finding{{
 		Where:   "gangd",
 		Problem: "rendered frames are not classified: a moderation policy checks only text and known images, so a video is published whatever it shows",
-		Advice:  "run jobspecs/moderation, add a classifier block to the videos block, and reload the agents; see docs/operate/moderation.md",
+		Advice:  "run a classifier, add a classifier block to the videos block, and reload the agents; see docs/operate/moderation.md",
 	}}
 }
