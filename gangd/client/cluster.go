@@ -59,7 +59,8 @@ type NodeVersions struct {
 type NodeResources struct {
 	Capacity  Resources `json:"capacity" jsonschema:"Total allocatable"`
 	OtherJobs Resources `json:"foreign" jsonschema:"Allocated to Nomad jobs that gangd does not manage"`
-	Free      Resources `json:"left" jsonschema:"Unallocated"`
+	Free      Resources `json:"left" jsonschema:"Available to gangs, including warm"`
+	Warm      Resources `json:"warm,omitzero" jsonschema:"Allocated to idle lanes, which close when a job needs it"`
 }
 
 // Resources is an amount of CPU and memory.

@@ -343,7 +343,7 @@ func testCluster() []client.NodeStatus {
 	nodes[1].Free = 0
 	nodes[1].Resources = &client.NodeResources{
 		Capacity: client.Resources{CPUMHz: 192_000, MemoryMiB: 1000 << 10}, OtherJobs: client.Resources{CPUMHz: 8000, MemoryMiB: 100 << 10},
-		Free: client.Resources{CPUMHz: 136_000, MemoryMiB: 516 << 10},
+		Free: client.Resources{CPUMHz: 136_000, MemoryMiB: 516 << 10}, Warm: client.Resources{MemoryMiB: 128 << 10},
 	}
 	nodes[2].State = "silent"
 	nodes[2].Why = "its plugins and keepers were last heard 12.4s ago"

@@ -111,6 +111,23 @@ func TestParkBudget_FitsTheNode(t *testing.T) {
 	}
 }
 
+func TestParkBudget_NodeStatusShowsWhatNomadReserves(t *testing.T) {
+	w := newGrowingWorld(t, 1, 1024)
+	want := func(freeGiB, warmGiB int) {
+		t.Helper()
+		got := w.core.View().Nodes()[0].Resources
+		if got.Free.MemoryMiB != freeGiB<<10 || got.Warm.MemoryMiB != warmGiB<<10 {
+			t.Errorf("got %+v, want %d GiB free and %d GiB warm", got, freeGiB, warmGiB)
+		}
+	}
+	id := w.submitWithMemory(modelSpec("a"))
+	w.await(id, gang.Running)
+	want(512, 0)
+	w.await(id, gang.Succeeded)
+	w.until(2, "the lane is idle", func() bool { return w.core.lanes.All()[0].Gang() == "" })
+	want(1024, 512)
+}
+
 func TestParkBudget_RefusesNodesThatAreTooSmall(t *testing.T) {
 	for percent, nodeGiB := range map[int]int{50: 48, 0: 120} {
 		w := newGrowingWorld(t, 1, nodeGiB)

@@ -260,6 +260,9 @@ func freeCapacityText(n client.NodeStatus, format func(client.Resources) string)
 		return ""
 	}
 	s := fmt.Sprintf("%s of %s free", format(n.Resources.Free), format(n.Resources.Capacity))
+	if warm := format(n.Resources.Warm); warm != format(client.Resources{}) {
+		s += fmt.Sprintf(", %s of it in warm lanes", warm)
+	}
 	if n.Resources.OtherJobs != (client.Resources{}) {
 		s += fmt.Sprintf("; other jobs use %s", format(n.Resources.OtherJobs))
 	}

@@ -25,11 +25,7 @@ func (v *Reader) Nodes(only ...string) []client.NodeStatus {
 			Free: n.Free().Count(), HeartbeatAgeMillis: -1, Parking: parking[n.ID], ReservedFor: v.src.Engine.ReservedFor(n),
 		}
 		if n.Capacity != (cluster.Resources{}) {
-			s.Resources = &client.NodeResources{
-				Capacity:  client.Resources(n.Capacity),
-				OtherJobs: client.Resources(n.Foreign),
-				Free:      client.Resources(n.Remaining(cluster.Free)),
-			}
+			s.Resources = v.nodeResources(n)
 		}
 		s.FailedCheck = string(v.src.Nodes.FailedCheck(n))
 		s.Fabric = v.src.Engine.Cluster().DomainPath(n, v.src.Rules.Require)
@@ -53,6 +49,30 @@ func (v *Reader) Nodes(only ...string) []client.NodeStatus {
 		out = append(out, s)
 	}
 	return out
+}
+
+// nodeResources describes a node's CPU and memory. The engine counts only what gangs need, so this adds what their
+// lanes have taken for parking.
+func (v *Reader) nodeResources(n *cluster.Node) *client.NodeResources {
+	free := n.Remaining(cluster.Free)
+	var warm cluster.Resources
+	for _, gpu := range n.GPUs {
+		l := v.src.Lanes.Holder(gpu.UUID)
+		if l == nil || l.UUIDs()[0] != gpu.UUID { // count each lane once
+			continue
+		}
+		if g := v.src.Gangs.Get(l.Gang()); g != nil {
+			free.MemoryMiB -= max(0, l.Need().MemoryMiB-g.Spec().MemberNeed.MemoryMiB)
+		} else {
+			warm = warm.Plus(n.Cost(l.Need()))
+		}
+	}
+	return &client.NodeResources{
+		Capacity:  client.Resources(n.Capacity),
+		OtherJobs: client.Resources(n.Foreign),
+		Free:      client.Resources(free),
+		Warm:      client.Resources(warm),
+	}
 }
 
 // Quarantines lists the quarantined GPUs, newest first.
