@@ -1,6 +1,7 @@
 package devcluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,11 +48,7 @@ func findPrograms(ctx context.Context, self string) (programs, error) {
 		found[d.name] = path
 	}
 	lib := filepath.Join(bin, pluginDir)
-	// The wheel's gangd comes alone, and uses the plugins of a complete installation on PATH.
-	installedLib := lib
-	if runner := firstExecutable("gangd-ddim"); runner != "" {
-		installedLib = filepath.Join(filepath.Dir(runner), pluginDir)
-	}
+	installedLib := cmp.Or(installedPluginDir(), lib)
 	for _, name := range companions {
 		found[name] = firstExecutable(filepath.Join(lib, name), filepath.Join(bin, name), name, filepath.Join(installedLib, name))
 		if found[name] == "" {
@@ -59,6 +56,20 @@ func findPrograms(ctx context.Context, self string) (programs, error) {
 		}
 	}
 	return found, errors.Join(errs...)
+}
+
+// installedPluginDir returns the plugin directory of a complete installation on PATH, or "" if there is none. The
+// wheel's gangd needs it, because it comes alone.
+func installedPluginDir() string {
+	link, err := exec.LookPath("gangd-ddim")
+	if err != nil {
+		return ""
+	}
+	runner, err := filepath.EvalSymlinks(link)
+	if err != nil {
+		return ""
+	}
+	return filepath.Join(filepath.Dir(runner), pluginDir)
 }
 
 // findDependency searches PATH and then bin, where `make tools` installs programs. It also checks the version.
