@@ -126,6 +126,12 @@ func TestParkBudget_NodeStatusShowsWhatNomadReserves(t *testing.T) {
 	w.await(id, gang.Succeeded)
 	w.until(2, "the lane is idle", func() bool { return w.core.lanes.All()[0].Gang() == "" })
 	want(1024, 512)
+
+	lost := w.submitWithMemory(modelSpec("a"))
+	w.await(lost, gang.Running)
+	w.disconnect(w.keepersInOrder()...)
+	w.await(lost, gang.Queued)
+	want(1024, 0)
 }
 
 func TestParkBudget_RefusesNodesThatAreTooSmall(t *testing.T) {

@@ -63,7 +63,7 @@ func (v *Reader) nodeResources(n *cluster.Node) *client.NodeResources {
 		}
 		if g := v.src.Gangs.Get(l.Gang()); g != nil {
 			free.MemoryMiB -= max(0, l.Need().MemoryMiB-g.Spec().MemberNeed.MemoryMiB)
-		} else {
+		} else if l.State() == gang.LaneIdle {
 			warm = warm.Plus(n.Cost(l.Need()))
 		}
 	}
