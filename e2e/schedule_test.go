@@ -33,9 +33,9 @@ var exclusiveTests = []string{"TestContainment", "TestUnattended"}
 // returns from t.Parallel.
 var testEnded = make(map[string]chan struct{})
 
-// minParallel is the lowest -parallel that is used. It allows for parallel subtests, because a queued test also
-// counts toward the limit.
-const minParallel = 32
+// minParallel is the lowest -parallel that is used. A test counts toward that limit while it waits in its queue, so
+// with fewer places than tests, the first of a queue might never start. The other places are for parallel subtests.
+var minParallel = len(slices.Concat(queues...)) + 8
 
 func TestMain(m *testing.M) {
 	flag.Parse()
