@@ -134,6 +134,27 @@ func TestParkBudget_NodeStatusShowsWhatNomadReserves(t *testing.T) {
 	want(1024, 0)
 }
 
+func TestParkBudget_WarmMemoryIsPartOfFreeMemory(t *testing.T) {
+	w := newGrowingWorld(t, 1, 256)
+	halfOfTheGPUs := func(model string) gang.Spec {
+		spec := modelSpec(model)
+		spec.GPUs, spec.GPUsPerNode = 4, 4
+		return spec
+	}
+	first, second := w.submitWithMemory(halfOfTheGPUs("a")), w.submitWithMemory(halfOfTheGPUs("b"))
+	w.await(first, gang.Succeeded)
+	w.await(second, gang.Succeeded)
+	w.until(2, "both lanes are idle", func() bool { return w.core.View().Nodes()[0].Resources.Warm.MemoryMiB == 256<<10 })
+
+	large := halfOfTheGPUs("c") // replaces one lane, and needs some of the other's memory
+	large.Overrides = &gang.Overrides{Resources: gang.Need{MemoryMiB: 200 << 10}}
+	w.submitWithMemory(large)
+	w.until(2, "the gang is placed", func() bool { return w.core.View().Nodes()[0].Free == 4 })
+	if got := w.core.View().Nodes()[0].Resources; got.Free.MemoryMiB != 56<<10 || got.Warm.MemoryMiB != 56<<10 {
+		t.Errorf("got %+v, want 56 GiB free, all of it warm", got)
+	}
+}
+
 func TestParkBudget_RefusesNodesThatAreTooSmall(t *testing.T) {
 	for percent, nodeGiB := range map[int]int{50: 48, 0: 120} {
 		w := newGrowingWorld(t, 1, nodeGiB)

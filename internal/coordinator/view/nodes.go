@@ -67,6 +67,9 @@ func (v *Reader) nodeResources(n *cluster.Node) *client.NodeResources {
 			warm = warm.Plus(n.Cost(l.Need()))
 		}
 	}
+	// A gang can be given an idle lane's share before that lane has closed.
+	warm.CPUMHz = min(warm.CPUMHz, max(0, free.CPUMHz))
+	warm.MemoryMiB = min(warm.MemoryMiB, max(0, free.MemoryMiB))
 	return &client.NodeResources{
 		Capacity:  client.Resources(n.Capacity),
 		OtherJobs: client.Resources(n.Foreign),
