@@ -45,6 +45,12 @@ function nodeTable(nodes, { uses }) {
   ]);
 }
 
+/** @param {API.NodeResources} resources @param {keyof API.Resources} kind @param {(amount: number) => string} format */
+function freeCapacity({ capacity, left, warm }, kind, format) {
+  const free = `${format(left[kind])} of ${format(capacity[kind])}`;
+  return warm?.[kind] ? `${free}, with ${format(warm[kind])} in warm lanes` : free;
+}
+
 /** @param {string} name @returns {Page} */
 export function nodePage(name) {
   const element = h("div", { class: "stack" });
@@ -61,8 +67,8 @@ export function nodePage(name) {
           "Reserved for": node.reserved_for?.join(", "),
           "Free GPUs": `${node.free} of ${node.gpus.length}`,
           ...readings(node.telemetry),
-          "Free CPU": node.room && `${number(node.room.left.cpu_mhz)} of ${number(node.room.capacity.cpu_mhz)} MHz`,
-          "Free memory": node.room && `${bytes(node.room.left.memory_mib * 2 ** 20)} of ${bytes(node.room.capacity.memory_mib * 2 ** 20)}`,
+          "Free CPU": node.room && freeCapacity(node.room, "cpu_mhz", (mhz) => `${number(mhz)} MHz`),
+          "Free memory": node.room && freeCapacity(node.room, "memory_mib", (mib) => bytes(mib * 2 ** 20)),
           "Last heartbeat": node.heard_ms < 0 ? "never" : `${duration(node.heard_ms)} ago`,
           "Driver plugin": node.plugin,
           "Nomad ID": code(node.id),

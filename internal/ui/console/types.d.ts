@@ -35,8 +35,10 @@ declare namespace API {
   interface GPUUse { state: string; health?: string; gang?: string; tenant?: string; model?: string }
   interface Node {
     id: string; name: string; domains: string[]; state: string; why?: string; gpus: GPU[]; free: number; heard_ms: number; plugin?: string; telemetry?: Telemetry;
-    room?: Record<"capacity" | "left", { cpu_mhz: number; memory_mib: number }>; parking?: LaneParking[]; reserved_for?: string[];
+    room?: NodeResources; parking?: LaneParking[]; reserved_for?: string[];
   }
+  interface NodeResources { capacity: Resources; left: Resources; warm?: Resources }
+  interface Resources { cpu_mhz: number; memory_mib: number }
   interface LaneParking {
     lane: string; gpus: number[]; active_model: string; active_bytes: number; used_bytes: number; budget_bytes: number;
     switching?: boolean; parked?: { model: string; bytes: number; loading?: boolean }[];
