@@ -54,16 +54,25 @@ func TestPrograms_PreferOwnPluginsToPath(t *testing.T) {
 }
 
 func TestPrograms_TheWheelUsesACompleteInstallation(t *testing.T) {
-	prefix := t.TempDir()
-	t.Setenv("PATH", prefix+"/bin")
-	for _, file := range []string{"bin/nomad", "bin/consul", "bin/gangd-ddim", "lib/gangd/plugins/gangd-device", "lib/gangd/plugins/gangd-driver"} {
-		writeProgram(t, prefix+"/"+file, "echo Product v1.14.0")
-	}
-	got, err := findPrograms(t.Context(), t.TempDir()+"/venv/bin/gangd")
+	prefix, err := filepath.EvalSymlinks(t.TempDir())
 	must(t, err)
-	if want := prefix + "/lib/gangd/plugins/gangd-driver"; got["gangd-driver"] != want {
-		t.Errorf("gangd-driver is %s, want %s", got["gangd-driver"], want)
+	path := t.TempDir()
+	t.Setenv("PATH", path)
+	driver := prefix + "/lib/gangd/plugins/gangd-driver"
+	for _, file := range []string{path + "/nomad", path + "/consul", prefix + "/bin/gangd-ddim", prefix + "/lib/gangd/plugins/gangd-device", driver} {
+		writeProgram(t, file, "echo Product v1.14.0")
 	}
+	must(t, os.Symlink(prefix+"/bin/gangd-ddim", path+"/gangd-ddim"))
+	self := t.TempDir() + "/venv/bin/gangd"
+	got, err := findPrograms(t.Context(), self)
+	must(t, err)
+	if got["gangd-driver"] != driver {
+		t.Errorf("gangd-driver is %s, want %s", got["gangd-driver"], driver)
+	}
+
+	must(t, os.Remove(driver))
+	_, err = findPrograms(t.Context(), self)
+	requireMentions(t, err, "gangd-driver", filepath.Dir(driver))
 }
 
 func TestBusyPort_IsNamedInTheError(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/go-version"
@@ -49,10 +50,11 @@ func findPrograms(ctx context.Context, self string) (programs, error) {
 	}
 	lib := filepath.Join(bin, pluginDir)
 	installedLib := cmp.Or(installedPluginDir(), lib)
+	searched := strings.Join(slices.Compact([]string{bin, lib, installedLib}), ", ")
 	for _, name := range companions {
 		found[name] = firstExecutable(filepath.Join(lib, name), filepath.Join(bin, name), name, filepath.Join(installedLib, name))
 		if found[name] == "" {
-			errs = append(errs, fmt.Errorf("%s is not in %s, %s or PATH: install the complete gangd package", name, lib, bin))
+			errs = append(errs, fmt.Errorf("%s is not in %s or PATH: install the complete gangd package", name, searched))
 		}
 	}
 	return found, errors.Join(errs...)
