@@ -138,13 +138,15 @@ func testCacheYields(t *testing.T, c *testCluster) {
 		})
 	}
 
-	run("modest", `head -c 15M /dev/zero >$XDG_CACHE_HOME/file`)
+	// The limit is 20 MiB. With less than half of that, the modest cache is the smaller one whenever the sum exceeds
+	// it, even if the greedy one is measured while it grows.
+	run("modest", `head -c 9M /dev/zero >$XDG_CACHE_HOME/file`)
 	run("greedy", `head -c 30M /dev/zero >$XDG_CACHE_HOME/file`)
 	awaitDeletion("greedy")
 	run("modest", `test -s $XDG_CACHE_HOME/file`)
 
 	// The disk needs 10 MiB free, which it has only without the cache.
-	must(t, os.WriteFile(filepath.Join(allocs, "filler"), make([]byte, 80<<20), 0o600))
+	must(t, os.WriteFile(filepath.Join(allocs, "filler"), make([]byte, 84<<20), 0o600))
 	awaitDeletion("modest")
 	run("modest", `test ! -e $XDG_CACHE_HOME/file`)
 	c.awaitIdle(waitTimeout)
