@@ -24,29 +24,29 @@ func TestTuneGC_EnvironmentOverridesDefaults(t *testing.T) {
 	} {
 		t.Setenv("GOGC", c.gogc)
 		t.Setenv("GOMEMLIMIT", c.gomemlimit)
-		tuneGC(ended)
+		tuneGC(ended, func() uint64 { return 0 })
 		if p, l := debug.SetGCPercent(percent), debug.SetMemoryLimit(limit); (p == percent) != c.keepsPercent || l != c.limit {
 			t.Errorf("%+v: got GC percent %d, memory limit %d", c, p, l)
 		}
 	}
 }
 
-func TestGCTuner_FollowsASustainedAllocationRate(t *testing.T) {
+func TestGCTuner_FollowsTheRateOfSubmissions(t *testing.T) {
 	for name, c := range map[string]struct {
-		mibPerSecond, seconds uint64
-		atLeast, atMost       int
+		perSecond, seconds uint64
+		atLeast, atMost    int
 	}{
-		"idle":                {0, 600, 100, 100},
-		"the specified rate":  {15, 600, 100, 100},
-		"a failover":          {80, 3, 100, 100},
-		"a cold start":        {35, 40, 100, 100},
-		"ten times that rate": {50, 60, 800, 1000},
-		"a flood":             {1000, 600, 1000, 1000},
+		"idle":                            {0, 600, 100, 100},
+		"the specified rate":              {14, 600, 100, 100},
+		"five seconds of it all at once":  {70, 1, 100, 100},
+		"the start of ten times the rate": {140, 3, 400, 600},
+		"ten times the rate":              {140, 10, 1000, 1000},
+		"a flood":                         {1000, 600, 1000, 1000},
 	} {
 		var tuner gcTuner
 		percent := 0
 		for second := range c.seconds + 1 {
-			percent = tuner.sample(second * c.mibPerSecond << 20)
+			percent = tuner.sample(second * c.perSecond)
 		}
 		if percent < c.atLeast || percent > c.atMost {
 			t.Errorf("%s: GOGC is %d, want %d to %d", name, percent, c.atLeast, c.atMost)

@@ -66,11 +66,11 @@ func Serve(ctx context.Context, cfg *config.Agent, opts Options, log hclog.Logge
 
 // serveWith is like Serve, but opens lanes through the given adapter, so that tests can replace Nomad.
 func serveWith(ctx context.Context, cfg *config.Agent, client *nomad.Client, lanes leader.Nomad, opts Options, log hclog.Logger) error {
-	go tuneGC(ctx)
 	a, err := newAgent(ctx, cfg, client, lanes, opts.Recorder, log)
 	if err != nil {
 		return err
 	}
+	go tuneGC(ctx, a.loop.Submissions)
 	a.version = opts.Version
 	defer a.blobs.Close()
 	defer a.guards.audit.Close()

@@ -86,6 +86,8 @@ type Loop struct {
 
 	recentTemplates *mailbox.Memo[string, msg.Template]
 
+	submissions atomic.Uint64 // calls of Submit
+
 	// prepared is true while this agent has a copy of the records, and could become the leader immediately.
 	prepared      atomic.Bool
 	declineReason atomic.Pointer[error] // why this agent declines to lead, or nil

@@ -21,6 +21,7 @@ import (
 
 // Submit accepts all gangs or none. The gangs that it returns are durable.
 func (l *Loop) Submit(ctx context.Context, specs []gang.Spec) ([]ganginfo.Status, error) {
+	l.submissions.Add(1)
 	if err := gangs.CheckCount(specs); err != nil {
 		return nil, err
 	}
@@ -34,6 +35,9 @@ func (l *Loop) Submit(ctx context.Context, specs []gang.Spec) ([]ganginfo.Status
 		return msg.SubmitRequest{Specs: specs, Reply: reply, Rejected: err}
 	})
 }
+
+// Submissions returns how often Submit has been called.
+func (l *Loop) Submissions() uint64 { return l.submissions.Load() }
 
 func (l *Loop) checkAndSubmit(ctx context.Context, specs []gang.Spec) ([]ganginfo.Status, error) {
 	unclaim, err := l.claims.acquire(claimToUse, namedGangs(specs)...)
